@@ -38,14 +38,14 @@
 // # Deployment
 //
 // By default, a node has a random identity, discovers only nodes on the same host and keeps all state in memory. Use
-// [WithReach] and [WithPeers] to connect hosts, and [WithKeyFile] with [WithStorage] to keep state across restarts.
-// [WithLogger], [WithMetrics], [WithTracing] and [Network.Status] make a node observable.
+// [WithReach], [WithPeers] and [WithSecret] to connect hosts, and [WithKeyFile] with [WithStorage] to keep state across
+// restarts. [WithLogger], [WithMetrics], [WithTracing] and [Network.Status] make a node observable.
 //
 // # Security
 //
-// Any node can join a network unless it has a secret; see [WithSecret]. Groups have separate keys, and tickets can
-// restrict groups, collections, streams and functions further. Admitted nodes trust each other: mosaik tolerates
-// crashes and partitions, but not Byzantine faults.
+// On one host, the network name is enough to join. A node that reaches other hosts needs a secret; see [WithSecret].
+// Groups have separate keys, and tickets can restrict groups, collections, streams and functions further. Admitted
+// nodes trust each other: mosaik tolerates crashes and partitions, but not Byzantine faults.
 //
 // # Errors
 //
@@ -138,6 +138,10 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 //
 // New returns once the node is listening. It never waits for peers, relays or the internet, and ctx applies only to the
 // call. The node runs until [Network.Close]. Without options it has a new random identity and reach [Host].
+//
+// New fails if the node would reach beyond loopback and has neither a secret nor [WithOpenNetwork]. A node does so with
+// reach [Internet], or if it listens on, advertises or is given a peer at an address other than a loopback address or
+// localhost. With reach [LAN], it listens on all interfaces by default.
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
 	given := network
 	network = input.Setting(given)
@@ -196,6 +200,9 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if err := applySecretEnv(&cfg); err != nil {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
+	if err := requireSecret(&cfg); err != nil {
+		return nil, fmt.Errorf("mosaik: open: %w", err)
+	}
 	if cfg.Key == nil {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
@@ -213,7 +220,7 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	for _, tag := range cfg.Tags {
 		input.WarnIfNormalized(cfg.Logger, "tag", tag, input.Setting(tag))
 	}
-	warnIfOpen(&cfg)
+	warnIfSecretOptional(&cfg)
 	cfg.Sources = append(cfg.Sources, sources(&cfg)...)
 	n, err := node.Open(ctx, cfg)
 	if err != nil {

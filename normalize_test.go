@@ -82,23 +82,17 @@ func TestNamesAreNormalized(t *testing.T) {
 	}
 }
 
-// An empty MOSAIK_SECRET causes a warning, and a blank value is an error. The test is not parallel because it sets the
-// environment.
+// An empty MOSAIK_SECRET is an error, also on one host and in an open network, unless the program sets the secret. A former
+// secret may be empty. The test is not parallel because it sets the environment.
 func TestEmptySecretInEnvironment(t *testing.T) {
-	var log syncBuffer
-	logger := mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))
-	t.Setenv(mosaik.SecretEnv, "")
-	openUnregistered(t, "empty secret", logger, mosaik.WithSecret("from the program")).Close()
-	if strings.Contains(log.String(), mosaik.SecretEnv) {
-		t.Errorf("a node with a secret warns: %s", &log)
-	}
-	openUnregistered(t, "empty secret", logger).Close()
-	if !strings.Contains(log.String(), "open to all") {
-		t.Errorf("the log has %s", &log)
-	}
-	t.Setenv(mosaik.SecretEnv, "\r\n")
-	if _, err := mosaik.New(t.Context(), "empty secret", mosaik.WithoutRegistry()); err == nil || !strings.Contains(err.Error(), mosaik.SecretEnv) {
-		t.Errorf("a secret of white space: %v", err)
+	t.Setenv(mosaik.FormerSecretEnv, "")
+	for _, empty := range []string{"", "\r\n", `""`} {
+		t.Setenv(mosaik.SecretEnv, empty)
+		openUnregistered(t, "empty secret", mosaik.WithSecret("from the program")).Close()
+		_, err := mosaik.New(t.Context(), "empty secret", mosaik.WithoutRegistry(), mosaik.WithOpenNetwork())
+		if err == nil || !strings.Contains(err.Error(), mosaik.SecretEnv+" is set but empty") {
+			t.Errorf("the secret %q: got %v", empty, err)
+		}
 	}
 }
 

@@ -200,12 +200,12 @@ func WithTags(tags ...string) Option {
 // WithSecret makes the network private. Connections are rejected unless both sides prove that they know the same
 // secret, which they do without revealing it. Use a long, random secret, because an attacker who obtains a proof can
 // guess the secret offline. Surrounding white space and quotes are removed. Without this option, the environment
-// variable MOSAIK_SECRET applies; see [SecretEnv].
+// variable MOSAIK_SECRET applies; see [SecretEnv]. A node that reaches beyond loopback needs a secret; see [New].
 func WithSecret(secret string) Option {
 	return func(c *node.Config) error {
 		clean := input.Setting(secret)
 		if clean == "" {
-			return fmt.Errorf("WithSecret: the secret is empty; omit the option for an open network")
+			return fmt.Errorf("WithSecret: the secret is empty: check the file or variable that it comes from")
 		}
 		c.Secret, c.RawSecret = clean, secret
 		return nil

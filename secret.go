@@ -10,11 +10,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// SecretEnv is the environment variable that sets the network secret if [WithSecret] is not used. If it is set but
-// empty, the network is open and the node logs a warning.
+// SecretEnv is the environment variable that sets the network secret if [WithSecret] is not used. [New] fails if it
+// is set but empty, which is the result of reading a file that is missing.
 const SecretEnv = "MOSAIK_SECRET"
 
-// FormerSecretEnv is the environment variable that sets a former secret if [WithFormerSecret] is not used.
+// FormerSecretEnv is the environment variable that sets a former secret if [WithFormerSecret] is not used. It may be empty.
 const FormerSecretEnv = "MOSAIK_FORMER_SECRET"
 
 // SecretOptionalEnv is the environment variable that has the effect of [WithSecretOptional] if it is "on". It also
@@ -23,7 +23,7 @@ const SecretOptionalEnv = "MOSAIK_SECRET_OPTIONAL"
 
 // WithSecretOptional also accepts peers that have no secret, so that a running open network can get its first secret:
 // restart the nodes one at a time with [WithSecret] and this option, and then once more without this option. In reverse
-// order, the same steps remove the secret.
+// order, and with [WithOpenNetwork] at the end, the same steps remove the secret.
 //
 // The network is open to everyone while any node has this option, and the node logs a warning. The option counts as one of
 // the three uses of [WithFormerSecret]. [New] fails if the node has no secret.
@@ -43,9 +43,9 @@ func WithSecretOptional() Option {
 // applySecretEnv reads the secret settings that no option has set from the environment, and validates the result.
 func applySecretEnv(c *node.Config) error {
 	invalid := func(name string, err error) error { return fmt.Errorf("environment variable %s: %w", name, err) }
-	if secret := os.Getenv(SecretEnv); c.Secret == "" && secret != "" {
+	if secret, set := os.LookupEnv(SecretEnv); set && c.Secret == "" {
 		if err := WithSecret(secret)(c); err != nil {
-			return invalid(SecretEnv, err)
+			return fmt.Errorf("environment variable %s is set but empty: check the file or variable that it comes from, or unset it", SecretEnv)
 		}
 	}
 	hasFormer := slices.ContainsFunc(c.FormerSecrets, func(s string) bool { return s != transport.NoSecret })
@@ -70,11 +70,8 @@ func applySecretEnv(c *node.Config) error {
 	}
 }
 
-// warnIfOpen logs a warning if the settings suggest a private network, but it is open.
-func warnIfOpen(c *node.Config) {
-	if _, set := os.LookupEnv(SecretEnv); set && c.Secret == "" {
-		c.Logger.Warn("the network is open to all: the environment variable " + SecretEnv + " is set and empty")
-	}
+// warnIfSecretOptional logs a warning, because the node has a secret but its network is still open.
+func warnIfSecretOptional(c *node.Config) {
 	if transport.SecretOptional(c.FormerSecrets) {
 		c.Logger.Warn("the network is open to all: this node also accepts peers without a secret; " +
 			"when all nodes have the secret, restart them without WithSecretOptional and " + SecretOptionalEnv)

@@ -85,6 +85,7 @@ func Simulated(t testing.TB, n int, opts ...Option) *Sim {
 	s.fabric = simnet.New(simnet.Options{Seed: s.settings.seed, Link: simnet.Link(s.baseLink())})
 	s.baseOpts = append(s.baseOpts, func(c *node.Config) error {
 		c.NewHost = s.fabric.NewHost
+		c.OpenNetwork = true // no other host can connect to a simulated address
 		return nil
 	})
 	s.failureDetails = s.describeFaults

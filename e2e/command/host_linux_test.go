@@ -20,7 +20,7 @@ type host struct {
 	env []string
 }
 
-// hosts creates n hosts on one network.
+// hosts creates n hosts on one network. Their nodes need no secret.
 func hosts(t *testing.T, n int) []*host {
 	t.Helper()
 	if !netlab.Private() {
@@ -33,7 +33,7 @@ func hosts(t *testing.T, n int) []*host {
 	t.Cleanup(net.Close)
 	out := make([]*host, n)
 	for i := range out {
-		out[i] = &host{t, net, i, append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(t.TempDir(), "registry"))}
+		out[i] = &host{t, net, i, append(os.Environ(), "MOSAIK_OPEN=on", "MOSAIK_REGISTRY="+filepath.Join(t.TempDir(), "registry"))}
 	}
 	return out
 }

@@ -115,7 +115,7 @@ func logWorkerMain() {
 
 // skewedNodeMain runs a node whose clock is five minutes behind.
 func skewedNodeMain() {
-	net, err := mosaik.New(context.Background(), os.Args[1], mosaik.WithReach(mosaik.LAN), func(c *node.Config) error {
+	net, err := mosaik.New(context.Background(), os.Args[1], mosaik.WithReach(mosaik.LAN), mosaik.WithOpenNetwork(), func(c *node.Config) error {
 		c.Clock = func() time.Time { return time.Now().Add(-5 * time.Minute) }
 		return nil
 	})

@@ -71,7 +71,7 @@ func TestTDXImageBoots(t *testing.T) {
 	}
 	dir := filepath.Join(t.TempDir(), "image")
 	image := exec.Command("mosaik", "tdx", "build", "./examples/proven", "--name", "proven", "--out", dir, "--kernel", find("linux-image-*.deb"),
-		"--firmware", find("ovmf_*.deb"), "--acpi", "confined", "--arg=-program", "--arg=from the guest", "--env", "MOSAIK_REACH=lan",
+		"--firmware", find("ovmf_*.deb"), "--acpi", "confined", "--arg=-program", "--arg=from the guest", "--env", "MOSAIK_REACH=lan", "--env", "MOSAIK_OPEN=on",
 		"--env", "MOSAIK_PEERS=10.0.2.2:"+port[1]) // The guest reaches this host at that address.
 	image.Dir = build.Root()
 	proctest.MustRun(t, image)

@@ -24,5 +24,6 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	parallel.Tests(8)
+	os.Setenv("MOSAIK_OPEN", "on") // the hosts are in private namespaces
 	os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 }

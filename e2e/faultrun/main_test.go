@@ -19,5 +19,6 @@ func TestMain(m *testing.M) {
 		os.Exit(nodeMain(spec))
 	}
 	parallel.Tests(4)
+	os.Setenv("MOSAIK_OPEN", "on") // the hosts are in private namespaces
 	os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 }

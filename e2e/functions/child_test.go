@@ -54,5 +54,6 @@ func TestMain(m *testing.M) {
 		runChild(name)
 		return
 	}
+	os.Setenv("MOSAIK_OPEN", "on") // the hosts are in private namespaces
 	os.Exit(netlab.Main(func() int { return leak.Check(isolate.Run(m)) }))
 }

@@ -187,7 +187,7 @@ func (h *host) enableFirewall() {
 func (h *host) command(program string, args ...string) *exec.Cmd {
 	h.t.Helper()
 	cmd := exec.Command(tier.Tool(h.t, program), args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "MOSAIK_REGISTRY=" + h.dir, "MOSAIK_REACH=internet"}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "MOSAIK_REGISTRY=" + h.dir, "MOSAIK_REACH=internet", "MOSAIK_OPEN=on"}
 	return cmd
 }
 

@@ -29,13 +29,13 @@ const (
 	format6Release  release = "v0.7"  // the last release without steps and state comparison
 	oldMergeRelease release = "v0.11" // the last release in which returning hosts undo a recovery
 	replayRelease   release = "v0.12" // the last release whose merges replay all writes of the loser
-	latestRelease   release = "v0.13"
+	latestRelease   release = "v0.14"
 	currentRelease  release = "current"
 )
 
 var commits = map[release]string{
 	oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", format6Release: "dd843905", "v0.8": "186397b8", "v0.9": "b62b59ad",
-	"v0.10": "9a7c3669", oldMergeRelease: "a44518d5", replayRelease: "32c07b35", latestRelease: "f8f7b378",
+	"v0.10": "9a7c3669", oldMergeRelease: "a44518d5", replayRelease: "32c07b35", latestRelease: "d4eec7ce",
 }
 
 // binDir holds the source code of the earlier releases, and the programs, which are named after their releases.
@@ -149,6 +149,7 @@ type node struct {
 	c       *cluster
 	name    string
 	args    []string
+	env     []string // further variables
 	logFile string // log of the current process
 }
 
@@ -172,6 +173,7 @@ func (n *node) start(r release) {
 	defer log.Close()
 	cmd := exec.Command(filepath.Join(binDir, string(r)), n.args...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(n.c.dir, "registry")), log
+	cmd.Env = append(cmd.Env, n.env...)
 	n.Process, n.logFile = proctest.Start(t, cmd), log.Name()
 }
 

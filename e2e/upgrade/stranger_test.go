@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestLoneNodeArrives lets a node on disk run alone with more commands than the service, and then connects it. The service wins if
-// both leaders are upgraded. Otherwise both apply the rule of v0.13, and the merge keeps all entries too.
+// TestLoneNodeArrives lets a node on disk run alone with more commands than the service, and then connects it. The service wins,
+// and the merge keeps all entries.
 func TestLoneNodeArrives(t *testing.T) {
 	for _, tc := range []struct{ service, lone release }{
 		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
@@ -33,7 +33,7 @@ func TestLoneNodeArrives(t *testing.T) {
 			lone.start(tc.lone)
 			c.awaitHealthy(lone)
 
-			if merged := lone.status().History; (merged == ofService) != (tc.service == tc.lone) {
+			if merged := lone.status().History; merged != ofService {
 				t.Errorf("the service had the history %s, and the merged history is %s", ofService, merged)
 			}
 			slices.Sort(want)

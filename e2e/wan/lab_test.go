@@ -20,6 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	role := os.Getenv(roleEnv)
 	if role == "" {
+		os.Setenv("MOSAIK_OPEN", "on") // the hosts are in private namespaces
 		os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 	}
 	if err := runNode(context.Background(), role); err != nil {

@@ -1,6 +1,7 @@
 // Command pricebook is a price service that runs on three hosts and survives the loss of any one host. Each host stores
-// the prices on disk and serves them over HTTP:
+// the prices on disk and serves them over HTTP. All hosts need the same network secret:
 //
+//	export MOSAIK_SECRET=$(cat secret)
 //	pricebook -peers host1,host2,host3
 //	curl -X PUT -d 6700000 localhost:8080/BTC
 //	curl localhost:8080/BTC

@@ -81,6 +81,7 @@ type Config struct {
 	TicketFiles []string // paths of files with tickets for the node's peer entry
 
 	FormerSecrets []string // also accepted from peers during a secret rotation
+	OpenNetwork   bool     // the node may reach other hosts without a secret
 
 	WithoutRelaying    bool // do not relay connections for other peers
 	WithoutPortMapping bool // do not request port mappings from a router

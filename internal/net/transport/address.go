@@ -84,6 +84,17 @@ func SplitAdvertised(text string) (host string, port int, err error) {
 // no zone.
 func LinkLocal(ip netip.Addr) bool { return ip.Is6() && ip.IsLinkLocalUnicast() }
 
+// IsLoopback reports whether a multiaddr, or a host with an optional port, names a loopback address or localhost. It does
+// not resolve other DNS names, whose addresses can change. A relayed address leads to any host, so it does not count.
+func IsLoopback(addr string) bool {
+	host, _, _ := SplitHostPort(addr)
+	if parts := strings.Split(addr, "/"); len(parts) > 2 && parts[0] == "" { // /PROTOCOL/HOST/...
+		host = parts[2]
+	}
+	ip, _ := netip.ParseAddr(host)
+	return (ip.IsLoopback() || strings.EqualFold(host, "localhost")) && !strings.Contains(addr, RelaySuffix)
+}
+
 // RelaySuffix is the last component of a relayed address: <relay address>/p2p/<relay id>/p2p-circuit.
 const RelaySuffix = "/p2p-circuit"
 

@@ -1,0 +1,38 @@
+package command
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestLANNeedsSecret checks that no default and no missing file lets another host write with only the network's name.
+func TestLANNeedsSecret(t *testing.T) {
+	t.Parallel()
+	all := hosts(t, 2)
+	server, other := all[0], all[1]
+	fails := func(h *host, setting, want string, args ...string) {
+		t.Helper()
+		with := *h
+		with.env = append(h.env[:len(h.env):len(h.env)], "MOSAIK_OPEN=", setting)
+		if out, err := with.run(args...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s mosaik %s: got %v, want an error with %q:\n%s", setting, strings.Join(args, " "), err, want, out)
+		}
+	}
+	node := []string{"node", "shop", "--reach", "lan", "--members", "1", "--map", "stock", "--log", "error"}
+	put := []string{"map", "put", "shop", "stock", "apples", "0", "--peer", server.net.Addr(0), "--wait", "2s"}
+	fails(server, "MOSAIK_OPEN=off", "needs a secret", node...)
+	fails(server, "MOSAIK_SECRET=", "is set but empty", node...)
+	fails(server, "MOSAIK_SECRET=", "is set but empty", "node", "shop")
+
+	server.env = append(server.env, "MOSAIK_SECRET=the secret of the shop") // It overrides MOSAIK_OPEN=on.
+	server.start(node...)
+	if out, err := server.run("map", "put", "shop", "stock", "apples", "12"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	fails(other, "MOSAIK_OPEN=off", "needs a secret", put...)
+	fails(other, "MOSAIK_OPEN=on", "secret", put...)
+	other.env = append(other.env, "MOSAIK_SECRET=the secret of the shop")
+	if out, err := other.run("map", "get", "shop", "stock", "apples", "--peer", server.net.Addr(0)); err != nil || !strings.Contains(out, "12") {
+		t.Errorf("with the secret: %v\n%s", err, out)
+	}
+}
