@@ -41,8 +41,6 @@ func addAppendCommand(add addSubcommandFunc) {
 	var ifNext string
 	cmd := add("append NETWORK NAME [VALUE...]", "Append the arguments, or the lines of standard input", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		switch {
-		case cmd.Flags().Changed("source") && input.Text(o.Source) == "": // a repeated run would append the items again
-			return errors.New("--source is empty; omit the flag, or set the variable that it comes from")
 		case o.Source != "" && len(args) > 0:
 			return errors.New("--source applies to standard input; omit the flag or the arguments VALUE")
 		case cmd.Flags().Changed("if-next") && len(args) == 0:
@@ -80,7 +78,6 @@ loses earlier items meanwhile, as in a restore, the command fails, and the next 
 	cmd.Flags().BoolVar(&o.Text, "text", false, "append each argument or line as a string, including blank lines")
 	cmd.Flags().StringVar(&ifNext, "if-next", "", "append the arguments only if the first one gets this `offset`, and fail otherwise")
 	cli.AllowEmpty(cmd, "if-next")
-	cli.AllowEmpty(cmd, "source") // RunE rejects it instead of warning
 }
 
 // parsePosition parses a position in a log. An age is relative to this host's clock. what names the flag or the argument.
@@ -116,9 +113,6 @@ if retention removes items before it has read them.`
 	read.Flags().StringVar(&to, "to", "next", "`position` before which to stop")
 
 	tail := add("tail NETWORK NAME", "Print items as they are appended", func(cmd *cobra.Command, c collection.Config, _ []string) (err error) {
-		if cmd.Flags().Changed("cursor") && input.Text(o.Cursor) == "" { // the command would skip the cursor's items
-			return errors.New("--cursor is empty; omit the flag, or set the variable that it comes from")
-		}
 		if o.From, err = parsePosition("--from", tailFrom); err != nil {
 			return err
 		}
@@ -132,7 +126,6 @@ even if the next program in a pipeline has not processed it. After a crash, item
 	tail.Flags().StringVar(&tailFrom, "from", "next", "`position` of the first item")
 	tail.Flags().StringVar(&o.Cursor, "cursor", "", "`name` of a cursor that stores the position in the log")
 	tail.MarkFlagsMutuallyExclusive("from", "cursor")
-	cli.AllowEmpty(tail, "cursor")
 	for _, cmd := range []*cobra.Command{read, tail} {
 		cmd.Flags().IntVar(&o.Limit, "limit", 0, "`number` of items after which to exit; by default there is no limit")
 		cmd.Flags().BoolVar(&o.JSON, "json", false, "print JSON Lines")

@@ -30,6 +30,7 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		{current: "none", former: "b", first: "b", program: options{collections.CreatedWith(b), b, optional}},
 		{current: "a", createdWithTicket: []string{"none"}, program: options{a}},
 		{current: " "},
+		{current: "b", first: "\n"},
 		{first: "a"},
 		{current: "b", former: "a"},
 	} {
@@ -38,6 +39,9 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		t.Setenv(netflags.CollectionFirstSecretEnv, c.first)
 		if c.current == "" {
 			os.Unsetenv(netflags.CollectionSecretEnv)
+		}
+		if c.first == "" {
+			os.Unsetenv(netflags.CollectionFirstSecretEnv)
 		}
 		command, err := (&netflags.Access{CreatedWith: c.createdWithTicket}).Options()
 		if c.program == nil {

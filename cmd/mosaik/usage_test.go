@@ -38,8 +38,8 @@ func TestEmptyFlags(t *testing.T) {
 			t.Errorf("%q: %v", args, err)
 		}
 	}
-	if out, err := run(t, "status", "no such network", "--secret", "", "--wait", "1ms"); err == nil || !strings.Contains(out, "warning: --secret"+text) {
-		t.Errorf("empty --secret for status: got %v\n%s", err, out)
+	if _, err := run(t, "status", "no such network", "--secret", "", "--wait", "1ms"); err == nil || !strings.Contains(err.Error(), "--secret"+text) {
+		t.Errorf("empty --secret for status: got %v", err)
 	}
 	// The first node of a network may have an empty peer list.
 	if _, err := run(t, "status", "no such network", "--peer", "", "--wait", "1ms"); err == nil || !strings.Contains(err.Error(), "no node of network") {

@@ -143,9 +143,8 @@ func AllowEmpty(cmd *cobra.Command, names ...string) {
 	}
 }
 
-// checkEmptyFlags detects flags with an empty value, such as --secret "$SECRET" when the variable is not set. It
-// returns an error for "mosaik node", which is long-lived and stores data. For the other commands it only prints a
-// warning, because existing scripts may pass empty values.
+// checkEmptyFlags rejects flags with an empty value, such as --secret "$SECRET" when the variable is not set. The command
+// would otherwise run as if the flag were absent.
 func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -157,10 +156,6 @@ func checkEmptyFlags(cmd *cobra.Command) (err error) {
 			err = fmt.Errorf("--%s is empty; omit the flag, or set the variable that it comes from", f.Name)
 		}
 	})
-	if err != nil && cmd.Name() != "node" {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
-		return nil
-	}
 	return err
 }
 

@@ -77,9 +77,6 @@ COMMAND, or with one of these codes:
   127  COMMAND was not found
     1  invalid flags or arguments; COMMAND was not run`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("key") && flags.key == "" { // the plain lock would not exclude the holders of any key
-				return errors.New("--key is empty; omit the flag, or set the variable that it comes from")
-			}
 			return lockAndRun(cmd, &flags, args[0], args[1], args[2:])
 		},
 	}
@@ -90,7 +87,6 @@ COMMAND, or with one of these codes:
 	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays held after this process or its host crashes")
 	cmd.Flags().BoolVar(&flags.join, "join", false, "use only a lock that another node has opened; by default the command creates the lock if needed")
 	cmd.Flags().StringVar(&flags.key, "key", "", "acquire this `key` of the keyed lock NAME, which is unrelated to a plain lock with that name")
-	cli.AllowEmpty(cmd, "key") // RunE rejects it instead of warning
 	return cmd
 }
 

@@ -32,6 +32,9 @@ func collectionSecretsFromEnv() (collectionSecrets, error) {
 	if _, set := os.LookupEnv(CollectionSecretEnv); s.current == "" && (set || s.rotated()) {
 		return s, fmt.Errorf("$%s is empty: set it to the secret, or to %q", CollectionSecretEnv, noSecret)
 	}
+	if _, set := os.LookupEnv(CollectionFirstSecretEnv); set && s.first == "" { // the default would open another, empty collection
+		return s, fmt.Errorf("$%s is empty: set it to the secret that the collections were created with, or to %q, or unset it", CollectionFirstSecretEnv, noSecret)
+	}
 	// A default for first would work during the rotation, but would open an empty collection once former is removed.
 	if s.former != "" && s.first == "" {
 		return s, fmt.Errorf("$%s requires $%s: set it to the secret that the collections were created with, or to %q, and keep it permanently",
