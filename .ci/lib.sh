@@ -36,7 +36,7 @@ apt_get() {
 install_tools() {
 	local tool missing=()
 	for tool in chromium:chromium curl:curl gcc:gcc gunicorn:gunicorn ip:iproute2 node:nodejs npm:npm \
-		openssl:openssl python3:python3 shellcheck:shellcheck systemd-analyze:systemd; do
+		openssl:openssl python3:python3 shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 	done
 	python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)

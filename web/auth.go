@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/base/tokentext"
 )
 
 // contentSecurityPolicy restricts the page to resources from its own origin and forbids embedding it in a frame.
@@ -60,11 +59,22 @@ func (s *server) authenticate(r *http.Request, relPath string) (clientToken, err
 		}
 		return clientToken{}, nil
 	case o.usesTokens():
+		if o.localUsers && r.Header.Get("Authorization") == "" && checkLocal(r) == nil {
+			return clientToken{}, nil
+		}
 		return s.findToken(r, relPath)
-	default:
+	case s.trustsLocalUsers():
 		return clientToken{}, checkLocal(r)
+	default:
+		return clientToken{}, errorf(functions.PermissionDenied, "%v", errNoTokenConfigured)
 	}
 }
+
+var errNoTokenConfigured = errors.New("the network has a secret, so all clients need a token, but this server has none; " +
+	"give it one with --token-file, $MOSAIK_WEB_TOKEN or web.Token, or allow all users of its host with --allow-local-users or web.AllowLocalUsers")
+
+// trustsLocalUsers reports whether a server without tokens accepts the clients on its host.
+func (s *server) trustsLocalUsers() bool { return s.options.localUsers || !RequiresToken(s.net) }
 
 // usesTokens reports whether a static token or scoped tokens are configured.
 func (o *options) usesTokens() bool { return o.static.configured() || o.validator != nil }
@@ -213,21 +223,10 @@ func (s *server) checkToken(ctx context.Context, text string) (clientToken, erro
 		return clientToken{static: t}, nil
 	}
 	if s.options.validator == nil {
-		return clientToken{}, explainMistake(errInvalidToken(), text)
+		return clientToken{}, errInvalidToken()
 	}
 	t, err := s.tokens.get(ctx, text)
-	if err != nil {
-		err = explainMistake(err, text)
-	}
 	return clientToken{scoped: t}, err
-}
-
-// explainMistake replaces the error for a rejected token if the client sent other text with it, typically from its token file.
-func explainMistake(err error, token string) error {
-	if mistake := tokentext.Mistake(token); mistake != "" {
-		return invalidToken(errors.New("the token " + mistake + "; give the client only the token"))
-	}
-	return err
 }
 
 // tokenInQuery returns the value of tokenParam.

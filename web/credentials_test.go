@@ -80,21 +80,50 @@ func TestTokenFileRewritten(t *testing.T) {
 	})
 }
 
-func TestTokenFileWithOtherText(t *testing.T) {
+// The server reads the files that clients read. A version with any other line is rejected as a whole.
+func TestTokenFileGrammar(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		var log logBuffer
 		path, token := filepath.Join(t.TempDir(), "token"), strings.Repeat("a", 32)
-		saveCredential(t, path, "Bearer "+token)
+		saveCredential(t, path, token)
 		net := vtime.Net(t, 0).Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		api := serveHandler(t, net, Handler(net, TokenFile(path)))
-		saveCredential(t, path, "production-tokens:\n"+token+"\nOLD="+token+"\n")
-		api.want(200, "", "GET", "api/about", "", bearer(token)...)
-		api.want(401, "", "GET", "api/about", "", bearer("production-tokens:")...)
-		api.want(401, "ends with a comment", "GET", "api/about", "", bearer(token+" # worker")...)
-		for _, want := range []string{"tokens=1", "Bearer", "tokens=2", "NAME=TOKEN"} {
-			if log.count(want) == 0 || log.count(token) > 0 {
-				t.Errorf("the log lacks %q or has the token", want)
+		for i, layout := range []string{"\ufeffTOKEN\r\n", "# shop\nTOKEN\n", "TOKEN\n" + token + "\n", `"TOKEN"` + "\n"} {
+			token = strings.Repeat(string(rune('b'+i)), 32)
+			saveCredential(t, path, strings.Replace(layout, "TOKEN", token, 1))
+			api.want(200, "", "GET", "api/about", "", bearer(token)...)
+		}
+		for _, line := range []string{"production-tokens:", "MOSAIK_WEB_TOKEN=", "OLD=" + token} {
+			saveCredential(t, path, token+"\n"+line+"\n")
+			api.want(200, "", "GET", "api/about", "", bearer(token)...)
+			api.want(401, "", "GET", "api/about", "", bearer(line)...)
+			if err := TokenFile(path)(new(options)); err == nil || !strings.Contains(err.Error(), "line 2 ") {
+				t.Errorf("%q at the start: %v", line, err)
+			}
+		}
+		if log.count("line 2 ") == 0 || log.count(token) > 0 {
+			t.Error("the log lacks the number of the line, or has the token")
+		}
+	})
+}
+
+// A server accepts a token with an audience only if the audience is its own, also if it has none.
+func TestTokenForOtherAudience(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		key := noError[jwt.Key](t)(jwt.GenerateKey("EdDSA"))
+		audiences := map[string][]jwt.Option{"none": nil, "shop": {jwt.Audience("shop")}, "staging": {jwt.Audience("staging")}}
+		for own, conditions := range audiences {
+			validator := noError[*jwt.BearerValidator](t)(jwt.NewBearerValidator(append(conditions, jwt.Keys(key), jwt.RevokedFile(os.DevNull))...))
+			api := serve(t, vtime.Net(t, 0).Add(), ScopedTokens(validator))
+			for audience, claims := range audiences {
+				token := noError[string](t)(IssueToken(noError[*jwt.Signer](t)(jwt.NewIssuer(key, claims...)), time.Hour, []string{"admin:*"}))
+				if audience == own {
+					api.want(200, "", "GET", "api/about", "", bearer(token)...)
+				} else {
+					api.want(401, "aud is", "GET", "api/about", "", bearer(token)...)
+				}
 			}
 		}
 	})

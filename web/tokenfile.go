@@ -11,19 +11,17 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/tokentext"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // TokenFile is like [Token], but reads the token from a regular file. The file may have several tokens, one per line, so
-// that clients can move to a new token while the old token is still valid. Lines that start with "#" are comments.
-// Headings, such as "production-tokens:", and rows of dashes are not tokens. Any other line is a token as a whole. The node
-// logs the number of tokens, and warns about forms such as NAME=TOKEN.
+// that clients can move to a new token while the old token is still valid. It may also have blank lines, and comment lines
+// that start with "#". A token consists of letters, digits and "-._~+/", as hexadecimal, Base64 and UUIDs do;
+// docs/reference/security.md has the grammar. Any other line is an error, and so is a file without a token.
 //
-// Changes apply within a second, and end the requests whose token was removed. If the file becomes empty or unreadable, or
-// gets a line that is too short, has spaces or starts like HTML or JSON, the previous tokens remain valid and the node's log
-// and status have a warning. The same applies if the file ends in the middle of a previous token.
+// Changes apply within a second, and end the requests whose token was removed. If the file becomes unreadable or invalid, or
+// ends in the middle of a previous token, the previous tokens remain valid and the node's log and status have a warning.
 func TokenFile(path string) Option {
 	return func(o *options) error {
 		file := &tokenFile{source: fileutil.Reloader[[]string]{
@@ -95,13 +93,12 @@ func (s *server) watchTokenFile() {
 	}
 }
 
-// logTokenFile returns the current tokens, and logs their number and their mistakes if they differ from previous.
+// logTokenFile returns the current tokens, and logs their number if they differ from previous.
 func (s *server) logTokenFile(previous []string) []string {
 	file, log := s.options.static.file, node.Of(s.net).Logger
 	lines := file.state.Load().lines
 	if !slices.Equal(lines, previous) {
 		log.Info("read the token file", "path", file.source.Path, "tokens", len(lines))
-		tokentext.Warn(log, "the token file", lines...)
 	}
 	return lines
 }
@@ -113,34 +110,18 @@ func mergeTokens(previous, next []string) []string {
 // tokenFileParser parses the successive versions of one token file.
 type tokenFileParser struct{ previous []string }
 
+// parse rejects a version that ends in the middle of a previous token, because a partly written file would otherwise make a
+// prefix of that token valid.
 func (p *tokenFileParser) parse(text []byte) ([]string, error) {
-	parse := tokentext.Tokens
-	if p.previous == nil {
-		parse = tokentext.InitialTokens
-	}
-	tokens, err := parse(string(text), MinTokenLength)
+	tokens, err := tokentext.Tokens(text, MinTokenLength)
 	if err != nil {
 		return nil, err
 	}
 	last := tokens[len(tokens)-1]
-	if strings.HasSuffix(string(text), last) && !slices.Contains(p.previous, last) &&
-		slices.ContainsFunc(p.previous, func(t string) bool { return strings.HasPrefix(t, last) }) {
+	isPrefix := slices.ContainsFunc(p.previous, func(t string) bool { return strings.HasPrefix(t, last) }) && !slices.Contains(p.previous, last)
+	if isPrefix && strings.HasSuffix(string(text), last) {
 		return nil, errors.New("its last token is truncated")
-	}
-	for _, token := range p.previous { // A token of the first version may be wrapped or look like a comment.
-		if !slices.Contains(tokens, token) && strings.Contains(cleanLines(string(text)), cleanLines(token)) {
-			tokens = append(tokens, token)
-		}
 	}
 	p.previous = tokens
 	return tokens, nil
-}
-
-// cleanLines returns the lines of text without padding, with a line break before and after each.
-func cleanLines(text string) string {
-	lines := strings.Split(input.Text(text), "\n")
-	for i, line := range lines {
-		lines[i] = input.Setting(line)
-	}
-	return "\n" + strings.Join(lines, "\n") + "\n"
 }

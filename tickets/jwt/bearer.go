@@ -3,8 +3,7 @@ package jwt
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"sync"
+	"fmt"
 	"time"
 
 	jose "github.com/golang-jwt/jwt/v5"
@@ -36,15 +35,14 @@ func (s *Signer) IssueBearer(life time.Duration, opts ...Option) (string, error)
 }
 
 // BearerValidator validates bearer tokens, such as the access tokens of package web. It is safe for concurrent use.
-type BearerValidator struct {
-	v               *validator
-	audienceWarning *sync.Once
-}
+type BearerValidator struct{ v *validator }
 
 // NewBearerValidator returns a validator of bearer tokens. It takes the options of [NewValidator], except for
 // [BindByAudience] and [BindByClaim], and applies the same conditions except for the binding to a peer. Every node can
 // read the tickets of its peers, so it rejects tokens that are bound to a peer. A subject of 64 hexadecimal digits
 // counts as a peer id unless the claim mosaik_bearer is true. [Signer.IssueBearer] sets that claim for such subjects.
+//
+// Without an [Audience], the validator rejects tokens that have an audience, because they are meant for another service.
 func NewBearerValidator(opts ...Option) (*BearerValidator, error) {
 	v, err := validatorOf(opts)
 	if err != nil {
@@ -54,22 +52,15 @@ func NewBearerValidator(opts ...Option) (*BearerValidator, error) {
 		return nil, errors.New("jwt: new validator: a bearer token is not bound to a peer; remove BindByAudience and BindByClaim")
 	}
 	v.bearer = true
-	return &BearerValidator{v, new(sync.Once)}, nil
+	return &BearerValidator{v}, nil
 }
 
 // Validate checks a token in its compact form, and returns its claims and the time until which it is valid. That time
-// is zero if the token never expires. A validator without an [Audience] logs a warning with [slog.Default] the first time
-// that it accepts a token that names one.
+// is zero if the token never expires.
 func (b *BearerValidator) Validate(ctx context.Context, token string) (Token, time.Time, error) {
 	t, err := b.v.accept(ctx, []byte(token), id.PeerID{}, time.Now())
 	if err != nil {
 		return Token{}, time.Time{}, err
-	}
-	if len(b.v.audiences) == 0 && len(t.Audience) > 0 {
-		b.audienceWarning.Do(func() {
-			slog.Warn("accepted a token that may be meant for another service, because this server has no audience; "+
-				"set --token-audience or jwt.Audience", "aud", quoteList(t.Audience))
-		})
 	}
 	return t, b.v.expires(&t).At, nil
 }
@@ -80,6 +71,15 @@ func (b *BearerValidator) Revision() uint64 { return b.v.Revision() }
 
 // Warnings returns the current problems of the key file and the revocation files, each as one line.
 func (b *BearerValidator) Warnings() []string { return b.v.fileWarnings() }
+
+// checkBearerAudience returns an error if the token is meant for another service (RFC 7519, section 4.1.3).
+func (s *settings) checkBearerAudience(t *Token) error {
+	if len(s.audiences) == 0 && len(t.Audience) > 0 {
+		return fmt.Errorf("aud is %s, and the server has no audience; if the token is meant for this server, "+
+			"set --token-audience or jwt.Audience", quoteList(t.Audience))
+	}
+	return oneOf("aud", s.audiences, t.Audience...)
+}
 
 // checkUnbound returns an error if the token is a ticket.
 func checkUnbound(t *Token) error {

@@ -27,14 +27,14 @@ func TestBearerWithHashAsSubject(t *testing.T) {
 	checkRejected(t, newValidator(t, Keys(k)), []byte(token), holder, time.Now(), "not a ticket")
 }
 
-// The warning does not reveal the ignored text, which may be a secret.
-func TestBearerWarnsAboutIgnoredID(t *testing.T) {
+// The warning does not reveal the bad line, which may have a secret.
+func TestBearerWarnsAboutBadLine(t *testing.T) {
 	t.Parallel()
-	v, err := NewBearerValidator(Keys(newKeyFor(t, "EdDSA")), RevokedFile(keyFileWith(t, "revoked", "worker: 73WakrfVbNJBaAmhQtEeDv")))
+	v, err := NewBearerValidator(Keys(newKeyFor(t, "EdDSA")), RevokedFile(keyFileWith(t, "revoked", "one\n<73WakrfVbNJBaAmhQtEeDv>")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], `"73Wakr"`) {
+	if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "line 2 ") || strings.Contains(got[0], "73Wakr") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -103,42 +103,6 @@ func TestEmptyKeyFile(t *testing.T) {
 	checkRejected(t, idle, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
 }
 
-// A note that has the length of a secret, literally or as base64, does not silently become a secret.
-func TestNoteIsNotParsedAsSecret(t *testing.T) {
-	t.Parallel()
-	for _, note := range []string{
-		"# key removed, stolen on 3 March\n", "// key removed: stolen on 3 Mar.", "\ufeff# key removed on 3 March 2030", utf16Of("# key removed\r\n"),
-	} {
-		if k, err := ParseKey([]byte(note)); err == nil {
-			t.Errorf("the comment %q is read as %v", note, k)
-		}
-	}
-	for _, note := range []string{
-		"key removed, stolen on 3rd March", "Schlüssel entfernt am 13. März", "the key was stolen on 3 March and removed by Ann Smith", utf16Of("key is gone\r\n\r\n"),
-	} {
-		if _, err := NewValidator(KeyFile(keyFileWith(t, "ops.key.pub", note))); err == nil || !strings.Contains(err.Error(), "start a comment with #") {
-			t.Errorf("%q in a file for public keys: %v", note, err)
-		}
-		v := newValidator(t, KeyFile(keyFileWith(t, "secret", note)), Audience("orders")) // It could be a passphrase.
-		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "as an HMAC secret") {
-			t.Errorf("%q: the warnings are %q", note, got)
-		}
-	}
-	digits, encoded := strings.Repeat("ff", 32), strings.Repeat("/", 42)+"8="
-	for text, secret := range map[string]string{
-		"#" + digits[:31]:                  "#" + digits[:31],
-		"# staging\n" + digits:             strings.Repeat("\xff", 32),
-		strings.Repeat("ff ", 32):          strings.Repeat("\xff", 32),
-		encoded[:24] + "\n" + encoded[24:]: strings.Repeat("\xff", 32),
-		"# " + strings.Repeat("\x01", 30):  "# " + strings.Repeat("\x01", 30),
-	} {
-		v := newValidator(t, KeyFile(keyFileWith(t, "secret.pem", text)), Audience("orders"))
-		if all, _ := v.file.Load(time.Now()); string(all.keys[0].k.public.([]byte)) != secret || len(v.Warnings()) > 0 {
-			t.Errorf("%q is read as %q, with the warnings %q", text, all.keys[0].k.public, v.Warnings())
-		}
-	}
-}
-
 // A public key can be added to a key file by appending the file that "mosaik ticket keygen" wrote.
 func TestConcatenatedKeySets(t *testing.T) {
 	t.Parallel()
@@ -177,7 +141,7 @@ func TestMixedKeyFile(t *testing.T) {
 	pem := strings.TrimSpace(opensslFile(t, "ed.pub.pem"))
 	jwk := string(jwkOf(newKeyFor(t, "ES256").k.public).canonical())
 	bare := strings.Split(pem, "\n")[1]
-	for _, parts := range [][]string{{pem, jwk}, {jwk, pem}, {pem, pem, pem}, {jwk, pem, jwk}, {bare, jwk}} {
+	for _, parts := range [][]string{{pem, jwk}, {jwk, pem}, {pem, pem, pem}, {jwk, pem, jwk}} {
 		for _, separator := range []string{"", "\n", "\n\ufeff# the new key\n"} {
 			for how, text := range savedVariants(strings.Join(parts, separator)) {
 				if all, err := parseKeys([]byte(text)); err != nil || all.unusable != nil || len(all.keys) != len(parts) {
@@ -186,7 +150,7 @@ func TestMixedKeyFile(t *testing.T) {
 			}
 		}
 	}
-	for _, skipped := range []string{pem[:7], pem[:50], jwk[:20], strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
+	for _, skipped := range []string{pem[:7], pem[:50], jwk[:20], bare, strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
 		v := newValidator(t, KeyFile(keyFileWith(t, "keys", pem+"\n"+skipped)), Audience("orders"))
 		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "skips a part") {
 			t.Errorf("%q: the warnings are %q", skipped, got)

@@ -109,8 +109,9 @@ func Issuer(names ...string) Option {
 }
 
 // Audience sets the audiences of tokens (aud), such as a service name or a network id. A validator rejects tokens that
-// have none of its audiences. Always set this option: without it, a validator also accepts tokens that were issued for
-// other applications, and reports a warning. The audiences are part of the validator's signature.
+// have none of its audiences. Always set this option: without it, a ticket validator also accepts tokens that were issued
+// for other applications, and reports a warning. A [BearerValidator] without it accepts only tokens without an audience.
+// The audiences are part of the validator's signature.
 func Audience(names ...string) Option {
 	return func(s *settings) { s.addStrings("Audience", &s.audiences, names) }
 }

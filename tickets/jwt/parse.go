@@ -1,16 +1,12 @@
 package jwt
 
 import (
-	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
@@ -20,17 +16,14 @@ import (
 // key.
 const maxKeys = 100
 
-// ParseKey decodes one private key, public key or secret in any of these formats:
+// ParseKey decodes one private key, public key or secret in one of these formats, optionally surrounded by other text:
 //
-//   - PEM (PKCS #8, PKCS #1, SEC 1 or SPKI), optionally surrounded by other text; or DER, optionally in base64. RSA
-//     keys get the algorithm RS256; see [Key.WithAlgorithm].
-//   - A JWK or a JWK set with one key, optionally surrounded by other text. PEM blocks before it are ignored with a warning.
-//   - A secret of 32, 48 or 64 bytes, for HS256, HS384 or HS512.
-//   - A compressed or uncompressed public point on P-256, P-384 or P-521, for ES256, ES384 or ES512.
+//   - PEM (PKCS #8, PKCS #1, SEC 1 or SPKI). RSA keys get the algorithm RS256; see [Key.WithAlgorithm].
+//   - A JWK or a JWK set with one key. PEM blocks before it are ignored with a warning. An HMAC secret is a JWK of the
+//     type "oct".
 //
-// Secrets and points can be hexadecimal, base64 or raw bytes. A value of 32 bytes is always interpreted as a secret, so
-// decode a raw Ed25519 key with [PublicKey] or [PrivateKey], never with ParseKey. Also use PrivateKey for a secret that
-// other programs use as a literal string.
+// Any other format is an error that shows how to convert it, because raw bytes do not tell a public key from a secret.
+// [PublicKey] and [PrivateKey] decode raw bytes.
 //
 // ParseKey accepts UTF-16 and any line endings. It ignores a byte-order mark, surrounding white space and quotes, and
 // comment lines that start with # or //.
@@ -57,8 +50,6 @@ type parsedKeys struct {
 	unusable error         // why a signing key or other text was skipped, or why there are no keys
 	damaged  []damagedPart // the skipped parts that are invalid or unfinished
 	jwks     []int         // the indexes of the keys that were JWKs
-	bare     bool          // the key was neither PEM nor JWK
-	prose    bool          // the key is a secret that consists of words: a passphrase or a note
 }
 
 // noKeysError reports well-formed input without usable keys, as opposed to malformed or truncated input.
@@ -68,33 +59,22 @@ type noKeysError struct{ error }
 func parseKeys(data []byte) (parsedKeys, error) {
 	whole := input.Setting(string(data))
 	text := withoutComments(whole)
-	if text == "" && whole != "" {
-		return parsedKeys{}, noKeysError{errors.New("it has only comments")}
-	}
-	if k, err := fromBytes(data); err == nil && !isPrintableASCII(data) && whole != "" {
-		return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
-	}
 	switch {
-	case text == "":
+	case whole == "":
 		return parsedKeys{}, noKeysError{errors.New("it is empty")}
+	case text == "":
+		return parsedKeys{}, noKeysError{errors.New("it has only comments")}
 	case isSequence(text):
 		return fromSequence(text)
 	case strings.HasPrefix(text, "ssh-"), strings.HasPrefix(text, "ecdsa-sha2-"):
 		return parsedKeys{}, errOpenSSH
 	}
-	k, err := fromText(text)
-	if err != nil {
-		return parsedKeys{}, err
-	}
-	return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
+	return parsedKeys{}, errUnknownFormat
 }
 
-// withoutComments removes the lines that start with # or //, so that neither a note nor a commented-out key is parsed
-// as a key. It preserves binary data, a generated password that starts with #, and base64 lines that start with //.
+// withoutComments removes the lines that start with # or //, so that a commented-out key is not parsed. It preserves the
+// base64 lines of a PEM block that start with //.
 func withoutComments(text string) string {
-	if !isText(text) || isSecretLength(len(text)) && !strings.ContainsFunc(text, unicode.IsSpace) {
-		return text
-	}
 	var kept strings.Builder
 	for line := range strings.Lines(text) {
 		trimmed := strings.TrimSpace(line)
@@ -106,76 +86,11 @@ func withoutComments(text string) string {
 	return strings.TrimSpace(kept.String())
 }
 
-// isText reports whether s is UTF-8 without control characters other than white space.
-func isText(s string) bool {
-	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
-}
-
-// isProse reports whether the key is a secret that was read from words, rather than from random bytes, hexadecimal or
-// wrapped base64.
-func isProse(k Key, text string) bool {
-	const minWrap = 16 // minimum line length of wrapped base64
-	fields := strings.Fields(text)
-	if secretBytes[k.k.alg] == 0 || !isText(text) || len(fields) < 2 {
-		return false
-	}
-	if _, err := fromHex(text); err == nil {
-		return false
-	}
-	_, encoded := decodeBase64(stripSeparators.Replace(text))
-	return !encoded || slices.ContainsFunc(fields[:len(fields)-1], func(f string) bool { return len(f) < minWrap })
-}
-
-// isPrintableASCII reports whether data is ASCII text, as opposed to random bytes.
-func isPrintableASCII(data []byte) bool {
-	return !slices.ContainsFunc(data, func(b byte) bool { return b < ' ' && b != '\n' && b != '\r' && b != '\t' || b > '~' })
-}
-
-var stripSeparators = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")
-
-// fromText decodes a key in hexadecimal or base64, possibly on several lines. Any other string with the length of a
-// secret is used as a literal secret.
-func fromText(text string) (Key, error) {
-	decoded, err := fromHex(text)
-	if err != nil {
-		decoded, _ = decodeBase64(stripSeparators.Replace(text))
-	}
-	k, err := fromBytes(decoded)
-	if err != nil && isSecretLength(len(text)) {
-		return newKey("", []byte(text))
-	}
-	if err != nil {
-		return Key{}, fmt.Errorf("the text is neither PEM nor JWK, and when decoded as hexadecimal or base64, %w", err)
-	}
-	return k, nil
-}
-
-func fromHex(text string) ([]byte, error) {
-	return hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(stripSeparators.Replace(text), "0x"), "0X"))
-}
-
-func isSecretLength(n int) bool { return n == 32 || n == 48 || n == 64 }
-
-// fromBytes decodes DER, a secret or a point.
-func fromBytes(b []byte) (Key, error) {
-	if k := parseDER(b); k != nil {
-		return newKey("", k)
-	}
-	if isSecretLength(len(b)) {
-		return newKey("", append([]byte(nil), b...))
-	}
-	for alg, curve := range curves {
-		size := (curve.Params().BitSize + 7) / 8
-		if len(b) == 1+size && (b[0] == 2 || b[0] == 3) || len(b) == 1+2*size && b[0] == 4 {
-			k, err := parseRawPublic(alg, b)
-			if err != nil {
-				return Key{}, err
-			}
-			return newKey("", k)
-		}
-	}
-	return Key{}, fmt.Errorf("it has %s; a secret has 32, 48 or 64", humanize.Count(len(b), "byte"))
-}
+var errUnknownFormat = errors.New("it is neither PEM nor JWK; " +
+	"convert an Ed25519 public key in Base64 with `" + `printf '{"kty":"OKP","crv":"Ed25519","x":"%s"}\n' "$(tr -d ' \r\n' <FILE)"` + "`, " +
+	"and an HMAC secret, but never a public key, with `" + `printf '{"kty":"oct","k":"%s"}\n' "$(tr -d ' \r\n' <FILE)"` + "`; " +
+	"for hexadecimal, replace the tr command with `xxd -r -p FILE | openssl base64 -A`; " +
+	"for other forms, see docs/operate/tickets.md#convert-a-key")
 
 var errTooManyKeys = fmt.Errorf("more than %d keys", maxKeys)
 

@@ -3,9 +3,7 @@ package jwt
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/hex"
 	"encoding/pem"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -73,10 +71,6 @@ func TestParsePEM(t *testing.T) {
 		forms := savedVariants(string(text))
 		forms["joined"] = strings.ReplaceAll(string(text), "\n", `\n`)
 		forms["text around"] = "the key of staging:\n\n" + string(text) + "\nbest regards\n"
-		if block := lastBlock(text); block != nil && !strings.Contains(file, "sec1") {
-			forms["DER"] = string(block.Bytes)
-			forms["base64 alone"] = base64.StdEncoding.EncodeToString(block.Bytes)
-		}
 		for how, form := range forms {
 			k, err := ParseKey([]byte(form))
 			if err != nil {
@@ -118,34 +112,9 @@ func lastBlock(text []byte) (last *pem.Block) {
 	}
 }
 
-// Secrets and points are parsed from hexadecimal, base64 and raw bytes.
-func TestParseText(t *testing.T) {
+// PublicKey decodes compressed and uncompressed points.
+func TestPoints(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{32, 48, 64} {
-		alg := map[int]string{32: "HS256", 48: "HS384", 64: "HS512"}[n]
-		secret := bytes.Repeat([]byte{0xfb, 0xef, 0x01}, n)[:n] // Its base64 encoding contains + and /.
-		digits := hex.EncodeToString(secret)
-		want, err := PrivateKey(alg, secret)
-		if err != nil {
-			t.Fatal(err)
-		}
-		forms := map[string]string{
-			"bytes": string(secret), "upper case": strings.ToUpper(digits), "0x": "0x" + digits, "0X": "0X" + strings.ToUpper(digits),
-			"lines": digits[:60] + "\n" + digits[60:], "colons": strings.TrimSuffix(strings.Join(strings.SplitAfter(digits, "fb"), ":"), ":"),
-			"base64": base64.StdEncoding.EncodeToString(secret), "no padding": base64.RawStdEncoding.EncodeToString(secret),
-			"URL alphabet": base64.RawURLEncoding.EncodeToString(secret), "URL alphabet, padding": base64.URLEncoding.EncodeToString(secret),
-		}
-		maps.Copy(forms, savedVariants(digits))
-		for how, form := range forms {
-			if k, err := ParseKey([]byte(form)); err != nil || !sameKey(t, k, want) {
-				t.Errorf("%d bytes, %s: %v, %v", n, how, k, err)
-			}
-		}
-		words := strings.Repeat("correct horse! ", n)[:n-1] + "!"
-		if k, err := ParseKey([]byte(words + "\n")); err != nil || k.Algorithm() != alg || string(k.k.public.([]byte)) != words {
-			t.Errorf("%d characters: %v, %v", n, k, err)
-		}
-	}
 	for alg := range curves {
 		k := newKeyFor(t, alg).WithID("")
 		j := jwkOf(k.k.public)
@@ -156,11 +125,6 @@ func TestParseText(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, point := range [][]byte{long, short} {
-			for _, form := range []string{string(point), hex.EncodeToString(point), base64.StdEncoding.EncodeToString(point)} {
-				if got, err := ParseKey([]byte(form)); err != nil || !sameKey(t, got, want) {
-					t.Errorf("%s, %d bytes: %v, %v", alg, len(form), got, err)
-				}
-			}
 			if got, err := PublicKey(alg, point); err != nil || !sameKey(t, got, want) {
 				t.Errorf("%s, %d bytes: %v, %v", alg, len(point), got, err)
 			}
@@ -228,9 +192,9 @@ func TestParseKeyErrors(t *testing.T) {
 	for text, reason := range map[string]string{
 		"":                                      "it is empty",
 		" \r\n":                                 "it is empty",
-		"secret":                                "it has 4 bytes; a secret has 32, 48 or 64",
-		"{}":                                    "the type (kty) is missing",
-		"[]":                                    "the JSON is not a JWK",
+		"secret":                                "neither PEM nor JWK",
+		`{"kty":""}`:                            "the type (kty) is missing",
+		"[]":                                    "neither PEM nor JWK",
 		`{"kty":`:                               "the JSON is not a JWK",
 		`{"keys":[]}`:                           "the set has no keys",
 		`{"kty":"oct","k":"c2hvcnQ"}`:           "the secret has 5 bytes, want at least 32",

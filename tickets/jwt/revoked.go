@@ -25,8 +25,9 @@ type revocationSource struct {
 //     first 10 as shown in logs. Use this form to lock out a node, because a node has two valid tokens after a renewal.
 //   - A token id (jti) or a whole token revokes only that token. It can be removed after the token has expired.
 //
-// Anything after a # is ignored, as is anything that follows the id after a space, comma or semicolon. The file may be
-// empty; its maximum size is 1 MiB. Tokens without an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
+// The first word of a line is the entry. It may be in quotes, and ends at white space, a comma, a semicolon or a #, which
+// starts a comment. The file is UTF-8 or has a byte-order mark. It may be empty; its maximum size is 1 MiB. Tokens without
+// an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
 //
 // Changes to the file apply within a second, and revoked peers are disconnected. While the file is rewritten in place,
 // removed ids stay revoked until it has not changed for 0.5 s, or for 3 s if it is empty. If the writer can pause for
@@ -35,14 +36,18 @@ type revocationSource struct {
 //
 // [NewValidator] fails if the file cannot be read, so that a restart cannot readmit revoked tokens. If the file becomes
 // unreadable later, the last version remains in effect, a warning is logged with [slog.Default], and the node's status
-// has a note. The status also has a note if ignored text outside a # comment looks like an id or a token.
+// has a note.
+//
+// A line is bad if its first word is HTML or JSON, or is not printable ASCII. The other lines still apply, the status has a
+// note with the line's number, and removed ids stay revoked until the line is corrected. A file that has only bad lines
+// counts as unreadable.
 //
 // The option can be repeated. The path and the ids are not part of the validator's signature, so revocations do not
 // change the id of a group. Give all nodes the same file, or use [Revoked] with a replicated set.
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.requireRole(roleValidator, "RevokedFile")
-		f := &fileutil.Reloader[revocation.List]{Path: path, Merge: revocation.Merge, Parse: fileutil.ParseSingle(revocation.Parse)}
+		f := &fileutil.Reloader[revocation.List]{Path: path, Merge: revocation.Merge, Parse: fileutil.ParseSingle(new(revocation.Parser).Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
@@ -56,11 +61,8 @@ func RevokedFile(path string) Option {
 				switch list, err := f.Load(now); {
 				case err != nil:
 					return fmt.Sprintf("cannot read its revocation file, so new revocations do not apply: %v", err)
-				case len(list.Ignored) > 0:
-					return fmt.Sprintf("ignores the node id %s in %s: move it to the start of a line to revoke the node, or comment it out with #", list.Ignored[0], path)
-				case len(list.IgnoredTokens) > 0:
-					return fmt.Sprintf("ignores text that starts with %.6q and looks like an id or a token in the revocation file %s: "+
-						"put it alone on a line, in the encoding of the file, to revoke it, or comment it out with #", list.IgnoredTokens[0], path)
+				case list.BadLine != nil:
+					return fmt.Sprintf("cannot use a part of the revocation file %s: %v", path, list.BadLine)
 				}
 				return ""
 			},

@@ -51,7 +51,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 		}
 	}
 	write(`["one"]`)
-	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), "this is JSON, want one id on a line") {
+	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), "line 1 does not start with an id") {
 		t.Errorf("a list in JSON: %v", err)
 	}
 	const guid = "{0f8fad5b-d9cb-469f-a165-70867728950e}"
@@ -153,6 +153,9 @@ func TestRevokedFileRewritten(t *testing.T) {
 	}
 	expect(0, "ac")
 	write("<html>502</html>")
+	expect(time.Minute, "ac")
+	write("<html>\nBad Gateway\n</html>")
+	expect(time.Minute, "ac")
 	expect(time.Minute, "ac")
 	for range 2 { // The validator is idle between two downloads.
 		now = now.Add(time.Minute)

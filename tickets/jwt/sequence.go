@@ -21,7 +21,8 @@ var (
 	pemEnd    = regexp.MustCompile(`-----END[A-Z0-9 ]*-----`)
 
 	errIncompletePEM = errors.New("the PEM block is malformed or incomplete")
-	errStrayText     = errors.New("some text is neither PEM nor JWK; start a comment with #, write a secret as JWK, and use one text encoding")
+	errStrayText     = errors.New("some text is neither PEM nor JWK; start a comment with #, use one text encoding, " +
+		"and convert keys as docs/operate/tickets.md#convert-a-key shows")
 )
 
 // damagedPart is a part of a key file that cannot be decoded.
@@ -30,9 +31,9 @@ type damagedPart struct {
 	err  error
 }
 
-// isSequence reports whether text has PEM or JSON, as opposed to one key without a structure.
+// isSequence reports whether text has a PEM block, a JWK or a JWK set.
 func isSequence(text string) bool {
-	return strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") || strings.Contains(text, pemBegin) || strings.Contains(text, `"kty"`)
+	return strings.Contains(text, pemBegin) || strings.Contains(text, `"kty"`) || strings.Contains(text, `"keys"`)
 }
 
 // fromSequence decodes PEM blocks, JWKs and JWK sets in any order, such as concatenated public key files. They need not be
@@ -77,14 +78,13 @@ func nextPart(text string) (keys parsedKeys, rest string, err error) {
 		if last := lastLine(text); last != "" && last != "---" && strings.HasPrefix(pemBegin, last) { // "---" is a separator in YAML.
 			return keys, "", errIncompletePEM
 		}
-		return fromStrayText(text), "", nil
+		return parsedKeys{unusable: checkStrayText(text)}, "", nil
 	case start[0] > 0:
 		before, rest := text[:start[0]], text[start[0]:]
-		keys = fromStrayText(before)
-		if len(keys.keys) == 0 && strings.HasPrefix(rest, pemBegin) && lastLine(before) != "" { // A prefix disables the block.
+		if strings.HasPrefix(rest, pemBegin) && lastLine(before) != "" { // A prefix disables the block.
 			return parsedKeys{unusable: errStrayText}, rest[len(pemBegin):], nil
 		}
-		return keys, rest, nil
+		return parsedKeys{unusable: checkStrayText(before)}, rest, nil
 	case text[0] == '{':
 		return nextJSON(text)
 	}
@@ -141,15 +141,11 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 	return parsedKeys{keys: []Key{k}}, rest, nil
 }
 
-// fromStrayText decodes the text between PEM blocks and JSON objects. It accepts a public key in hexadecimal or base64, but
-// no secret, because a published fingerprint looks like one.
-func fromStrayText(text string) parsedKeys {
+// checkStrayText returns errStrayText if the text between PEM blocks and JSON objects has more than comments and punctuation.
+func checkStrayText(text string) error {
 	text = withoutComments(strings.ReplaceAll(text, `\n`, "\n"))
-	if !strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }) {
-		return parsedKeys{}
+	if strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }) {
+		return errStrayText
 	}
-	if k, err := fromText(text); err == nil && secretBytes[k.k.alg] == 0 {
-		return parsedKeys{keys: []Key{k}}
-	}
-	return parsedKeys{unusable: errStrayText}
+	return nil
 }

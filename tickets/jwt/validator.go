@@ -152,12 +152,12 @@ func (v *validator) accept(ctx context.Context, data []byte, peer id.PeerID, now
 // checkClaims returns the first error in the claims. It checks issuer, subject, binding and audience before the times,
 // so that [tickets.Check] reports the ticket that was meant for this validator.
 func (v *validator) checkClaims(t *Token, peer id.PeerID, now time.Time) error {
-	binding := checkUnbound(t)
+	binding, audience := checkUnbound(t), v.checkBearerAudience(t)
 	if !v.bearer {
-		binding = v.checkBinding(t, peer)
+		binding, audience = v.checkBinding(t, peer), v.checkAudience(t, peer)
 	}
 	for i, err := range []error{
-		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), binding, v.checkAudience(t, peer),
+		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), binding, audience,
 		v.checkCustomClaims(t), v.checkTimes(t, now), v.checkRevocation(t.ID, peer, now),
 	} {
 		if err != nil {

@@ -31,9 +31,6 @@ func (v *validator) fileWarnings() (out []string) {
 			warn("a %s has no keys in its key file, so it rejects all tokens that the removed keys signed: %v", v.kind(), all.unusable)
 		case all.unusable != nil:
 			warn("%s skips a part of the file: %v", v.label(), all.unusable)
-		case all.prose:
-			warn("%s uses text with spaces as an HMAC secret, so anyone who knows the text can issue tickets: "+
-				"start a comment with #, and write a secret as JWK or in hexadecimal", v.label())
 		}
 	}
 	for _, r := range v.revoked {

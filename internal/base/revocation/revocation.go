@@ -18,6 +18,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/tokentext"
 )
 
 // maxBytes is the size of the largest file that validators read.
@@ -28,54 +29,74 @@ type List struct {
 	// IDs contains the first word of each line. Node ids are also included in the form that [NodeID] returns, and
 	// whole tokens by their id.
 	IDs map[string]bool
-	// Ignored lists the full node ids that are not revoked because they are not the first word of their line, for
-	// example in the second column of a table. Ids in comments are not listed.
-	Ignored []string
-	// IgnoredTokens lists the other words outside comments that look like an id or a token and revoke nothing. They may
-	// be secrets.
-	IgnoredTokens []string
+	// BadLine reports the first line that does not start with an id, or is nil. It omits the text, which may be a secret.
+	BadLine error
 }
 
-// colorCode matches the terminal color codes that grep and similar tools write.
-var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*[mK]")
+// plainWord matches printable ASCII without quotes that does not start like HTML or a JSON array. Any other word is the sign of
+// a wrong format or of mixed encodings, which hide the id.
+var plainWord = regexp.MustCompile(`^[^<\["[:^graph:]][^"[:^graph:]]*$`)
 
-// errorPage matches the start of what a failed download leaves in a file.
-var errorPage = regexp.MustCompile(`(?i)^<(!doctype|html|\?xml)`)
-
-// Parse decodes a file.
+// Parse decodes a file. A bad line does not affect the other lines. Parse fails only if all lines are bad, because such a file
+// is not a list, and must not count as an empty one.
 func Parse(text []byte) (List, error) {
-	all := colorCode.ReplaceAllString(strings.TrimSuffix(input.Text(string(text)), "\x1a"), "")
-	object, ok := strings.CutPrefix(all, "{")
-	ok = ok && !strings.ContainsFunc(object[:min(len(object), 1)], alphanumeric) // a GUID can be in braces
-	if ok || strings.HasPrefix(all, "[") {
-		return List{}, errors.New("this is JSON, want one id on a line")
-	}
-	if errorPage.MatchString(all) {
-		return List{}, errors.New("this is HTML or XML, want one id on a line")
-	}
-	list := List{IDs: make(map[string]bool)}
-	for line := range strings.Lines(all) {
-		line, _, _ = strings.Cut(line, "#")
-		for word := range strings.FieldsSeq(line) {
-			if !strings.ContainsFunc(word, alphanumeric) {
-				continue // a list bullet
-			}
-			list.IDs[input.Setting(word)] = true // in case the id contains a comma
-			first := strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0]
-			list.IDs[input.Setting(first)] = true
-			if node, ok := NodeID(first); ok {
-				list.IDs[node] = true
-			}
-			if jti := tokenID(first); jti != "" {
-				list.IDs[jti] = true
-			}
-			break
+	list, hasGoodLine := List{IDs: make(map[string]bool)}, false
+	for number, line := range tokentext.Lines(text) {
+		switch word := firstWord(line); {
+		case word == "":
+		case list.add(word):
+			hasGoodLine = true
+		case list.BadLine == nil:
+			list.BadLine = fmt.Errorf("line %d does not start with an id or a token; write one per line, as plain text in one encoding, "+
+				"and start a comment with #", number)
 		}
 	}
-	list.findIgnored(all)
-	if raw := string(text); strings.Contains(raw, "\x00") { // Only a part of the file may be UTF-16.
-		list.findIgnored(colorCode.ReplaceAllString(strings.ReplaceAll(raw, "\x00", ""), ""))
+	if list.BadLine != nil && !hasGoodLine {
+		return List{}, list.BadLine
 	}
+	return list, nil
+}
+
+// firstWord returns the first word before any comment, or "". Punctuation alone, such as a list bullet, is not a word.
+func firstWord(line string) string {
+	line, _, _ = strings.Cut(input.Text(line), "#")
+	for word := range strings.FieldsSeq(line) {
+		if strings.ContainsFunc(word, alphanumeric) {
+			return word
+		}
+	}
+	return ""
+}
+
+// add lists a word that has a letter or a digit, and reports whether it has the form of an id or a token.
+func (l List) add(word string) bool {
+	entry := input.Setting(strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0])
+	l.IDs[entry] = true
+	l.IDs[input.Setting(word)] = true // in case the id contains a comma
+	if jti := tokenID(entry); jti != "" {
+		l.IDs[jti] = true
+	}
+	node, isNode := NodeID(entry)
+	if isNode {
+		l.IDs[node] = true
+	}
+	return isNode || plainWord.MatchString(entry)
+}
+
+// Parser parses the successive versions of one file. The zero value is ready to use.
+type Parser struct{ previous List }
+
+// Parse is like the function [Parse], but a version with a bad line removes no ids. It may be the error page of a failed
+// download, or the bad line may be a damaged entry.
+func (p *Parser) Parse(text []byte) (List, error) {
+	list, err := Parse(text)
+	if err != nil {
+		return List{}, err
+	}
+	if list.BadLine != nil {
+		list = Merge(p.previous, list)
+	}
+	p.previous = list
 	return list, nil
 }
 

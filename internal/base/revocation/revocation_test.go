@@ -21,16 +21,35 @@ func TestNodeIDs(t *testing.T) {
 	for text, want := range map[string]string{
 		full: full, strings.ToUpper(full): full, `"` + full + `",stolen`: full, full + "@/ip4/10.0.0.1/tcp/4001,/ip4/10.0.0.1/udp/4001": full,
 		"- " + full + ": stolen": full, "`" + full + "`": full, "(" + node.Short() + ")": node.Short(),
-		"\x1b[01;31m\x1b[K" + full + "\x1b[m\x1b[K": full,
 		"token " + full: "", "# " + full: "", full[:63]: "", full[:12]: "",
 	} {
 		list, err := Parse([]byte(text))
 		ids := list.IDs
-		if (len(list.Ignored) > 0) != strings.HasPrefix(text, "token") {
-			t.Errorf("%q: ignored %q", text, list.Ignored)
-		}
 		if err != nil || ids[full] != (want == full) || ids[node.Short()] != (want == node.Short()) {
 			t.Errorf("%q: got %v, %v, want %q", text, ids, err, want)
+		}
+	}
+}
+
+// A bad line is reported by its number, disables no other line, and keeps the entries of the previous version.
+func TestBadLine(t *testing.T) {
+	t.Parallel()
+	for _, bad := range []string{"[revoked]", `{"ids": ["x"]}`, "<html>", "\x1b[01;31mx", "x\x00y\x00z", "M\xe4rz", "\xff\xfe\x81x"} {
+		var parser Parser
+		if _, err := parser.Parse([]byte("old")); err != nil {
+			t.Fatal(err)
+		}
+		if list, err := parser.Parse([]byte(bad)); err == nil {
+			t.Errorf("%q alone counts as the list %v", bad, list)
+		}
+		for text, line := range map[string]string{bad + "\none\ntwo": "line 1 ", "\r\none\r\n" + bad + "\r\ntwo": "line 3 "} {
+			list, err := parser.Parse([]byte("\ufeff" + text))
+			if err != nil || !list.IDs["one"] || !list.IDs["two"] || !list.IDs["old"] || list.BadLine == nil || !strings.HasPrefix(list.BadLine.Error(), line) {
+				t.Errorf("%q: got %v, %v", text, list, err)
+			}
+		}
+		if list, err := parser.Parse([]byte("one two\n---\n")); err != nil || len(list.IDs) != 1 || list.BadLine != nil {
+			t.Errorf("after %q was removed: got %v, %v", bad, list, err)
 		}
 	}
 }

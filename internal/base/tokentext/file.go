@@ -1,63 +1,66 @@
+// Package tokentext parses files with access tokens. The Python and JavaScript clients implement the same grammar, which
+// docs/reference/security.md specifies.
 package tokentext
 
 import (
-	"encoding/base64"
 	"errors"
 	"fmt"
-	"log/slog"
+	"iter"
+	"regexp"
 	"strings"
 	"unicode"
 
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
-// endOfFile is Ctrl-Z, which some Windows tools append to a file.
-const endOfFile = "\x1a"
-
-// Tokens returns the access tokens of a file, one per line. It skips blank lines, headings, separators and lines that start
-// with "#". It fails if there is no token, or if a line has fewer than minLength bytes or could be an error message, which
-// anyone can guess. That includes headings, which may be the only sign of an error message or a public key.
-func Tokens(text string, minLength int) (tokens []string, err error) {
-	for i, line := range strings.Split(strings.TrimSuffix(input.Text(text), endOfFile), "\n") {
-		switch line = input.Setting(line); {
-		case line == "", line[0] == '#':
-		case len(line) < minLength:
-			return nil, fmt.Errorf("the token has %d characters, want at least %d", len(line), minLength)
-		case strings.ContainsFunc(line, unicode.IsSpace), strings.Contains(line, "\x00"), strings.ContainsAny(line[:1], "<{["):
-			return nil, fmt.Errorf("line %d has spaces or starts like HTML or JSON, want one token or one comment per line", i+1)
-		case !isLayout(line):
-			tokens = append(tokens, line)
+// Tokens returns the tokens of a file, one per line and optionally in quotes. It fails if there is no token, or if one of the
+// [Lines] is not a token with at least minLength characters. The error omits the text of the line, which may be a secret.
+func Tokens(text []byte, minLength int) (tokens []string, err error) {
+	for number, line := range Lines(text) {
+		token := unquote(line)
+		if len(token) < minLength || !isToken(token) {
+			return nil, fmt.Errorf("line %d is not a token or a # comment; a token has at least %d letters, digits and -._~+/, "+
+				`like the output of "openssl rand -hex 32"`, number, minLength)
 		}
+		tokens = append(tokens, token)
 	}
 	if tokens == nil {
-		return nil, errors.New("it has no token; comments, headings and separators are not tokens")
+		return nil, errors.New(`it has no token; "openssl rand -hex 32" generates one`)
 	}
 	return tokens, nil
 }
 
-// minWrapColumn is the smallest column at which common tools wrap Base64 or hexadecimal text.
-const minWrapColumn = 60
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// InitialTokens is like [Tokens] for the version of a file with which a server starts. The whole text is also a token if it is
-// wrapped Base64, or a single line, such as a passphrase, that is not a heading or a separator and does not start with "# ".
-func InitialTokens(text string, minLength int) ([]string, error) {
-	tokens, err := Tokens(text, minLength)
-	whole := input.Setting(strings.TrimSuffix(input.Text(text), endOfFile))
-	first, _, multiline := strings.Cut(whole, "\n")
-	_, base64Err := base64.StdEncoding.DecodeString(whole)
-	passphrase := !multiline && err != nil && len(whole) >= minLength && !strings.HasPrefix(whole, "# ") && !isLayout(whole)
-	wrapped := multiline && base64Err == nil && len(first) >= minWrapColumn
-	if passphrase || wrapped {
-		return append(tokens, whole), nil
-	}
-	return tokens, err
-}
-
-// Warn logs a warning for each token that has a [Mistake]. source names the file or the variable.
-func Warn(log *slog.Logger, source string, tokens ...string) {
-	for i, token := range tokens {
-		if mistake := Mistake(token); mistake != "" {
-			log.Warn("a token in "+source+" "+mistake+", so clients must send the whole line; write only the token", "position", i+1)
+// Lines yields the lines of a file that are neither blank nor # comments, without surrounding white space, and their numbers,
+// which start at 1. The file is UTF-8, or has a byte-order mark.
+func Lines(text []byte) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		for i, line := range strings.Split(lineEnds.Replace(string(input.StripBOM(text))), "\n") {
+			line = strings.TrimFunc(line, isPadding)
+			if line != "" && line[0] != '#' && !yield(i+1, line) {
+				return
+			}
 		}
 	}
+}
+
+// isPadding includes the byte-order mark, because concatenated files have several.
+func isPadding(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }
+
+func unquote(s string) string {
+	if n := len(s); n > 1 && s[0] == s[n-1] && (s[0] == '"' || s[0] == '\'') {
+		return s[1 : n-1]
+	}
+	return s
+}
+
+// bearerToken matches a b64token of RFC 6750, unless it starts with two punctuation marks, as "--title--" and "//title" do.
+var bearerToken = regexp.MustCompile(`^[._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*$`)
+
+// isToken reports whether s has the syntax of a token. Only Base64, which has letters of both cases, may end with "=".
+// Otherwise a variable without a value, such as "MOSAIK_WEB_TOKEN=", would be a token that anyone can guess.
+func isToken(s string) bool {
+	mixedCase := s != strings.ToLower(s) && s != strings.ToUpper(s)
+	return bearerToken.MatchString(s) && (mixedCase || !strings.HasSuffix(s, "="))
 }

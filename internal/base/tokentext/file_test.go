@@ -6,71 +6,40 @@ import (
 	"testing"
 )
 
-func TestInitialTokens(t *testing.T) {
-	a, b := strings.Repeat("a", 64), strings.Repeat("b", 24)
-	for text, want := range map[string][]string{
-		"# put the token here":        nil,
-		b + "\noops":                  nil,
-		a + "\nthe token of the shop": nil,
-		"#" + a + "\n#old\n" + b:      {b},
-		"#" + b:                       {"#" + b},
-		"# since March\n" + a:         {a},
-		"a passphrase with spaces\n":  {"a passphrase with spaces"},
-		a + "\n" + b + "\n":           {a, b, a + "\n" + b},
-		a + "\nbb==\n":                {a + "\nbb=="},
-	} {
-		if got, err := InitialTokens(text, 16); !slices.Equal(got, want) || (err != nil) != (want == nil) {
-			t.Errorf("%q: got %q, %v, want %q", text, got, err, want)
-		}
-	}
-}
-
 const sample = "9f86d081884c7d659a2feaa0c55ad015"
 
-func TestLayoutIsNoToken(t *testing.T) {
-	for _, line := range []string{
-		"--------------------", "####################", "-=-=-=-=-=-=-=-=-=-", "- - - - - - - - - -", "────────", "---",
-		"production-tokens:", "k8s_tokens_2027_eu:", "Tokens for production:", "=====production=====", "[production-tokens]",
-		"//production-tokens", "MOSAIK_WEB_TOKEN=",
+func TestTokens(t *testing.T) {
+	for _, token := range []string{
+		sample, "/f86D081884c7d659a2f+A==", "_f86D081884c7d659a2f-A", "QWERTYUIOPASDFGHJKLZXCVBNM", "0f8fad5b-d9cb-469f-a165-70867728950e",
+		"eyJhbGc.eyJzdWIi.c2ln", sample[:16],
 	} {
-		want := []string{sample}
-		if len(line) < 16 || strings.ContainsAny(line, " [") {
-			want = nil
-		}
-		if got, err := InitialTokens(line+"\n"+sample+"\x1a", 16); !slices.Equal(got, want) {
-			t.Errorf("%q before a token: got %q, %v", line, got, err)
-		}
-		if got, err := InitialTokens(line, 16); err == nil {
-			t.Errorf("%q alone: got %q", line, got)
-		}
-	}
-}
-
-// Skipping the headings of these files would turn public text into a token.
-func TestOtherFilesHaveNoTokens(t *testing.T) {
-	for _, text := range []string{
-		"-----BEGIN PUBLIC KEY-----\n" + sample + "\n-----END PUBLIC KEY-----\n",
-		"Cannot read the secret:\nAccessDeniedException\n",
-		"Error:\nAccessDeniedException\n",
-		"[default]\nregion=eu-central-1\n",
-	} {
-		if got, err := InitialTokens(text, 16); err == nil {
-			t.Errorf("%q: got %q", text, got)
-		}
-	}
-}
-
-// A line remains a token as a whole, with or without a warning.
-func TestMistake(t *testing.T) {
-	for want, lines := range map[bool][]string{
-		true: {sample + " # worker", "TOKEN=" + sample, `export T="` + sample + `"`, "Bearer " + sample, sample + "," + sample, "worker: " + sample},
-		false: {sample, sample + "==", sample + ":", "//" + sample, "--" + sample + "--", "user:" + sample,
-			"correct-horse-battery", "a passphrase with spaces", "!@$%^&*()_+-=~?|", "x7=Kq#2m,Zp$9w;Lb:"},
-	} {
-		for _, line := range lines {
-			if got, err := InitialTokens(line, 16); !slices.Equal(got, []string{line}) || (Mistake(line) != "") != want {
-				t.Errorf("%q: got %q, %v and the mistake %q", line, got, err, Mistake(line))
+		utf16 := "\xff\xfe" + strings.Join(strings.Split("# shop\r\n"+token+"\r\n"+sample, ""), "\x00") + "\x00"
+		for _, text := range []string{
+			token + "\n" + sample, "\n# M\xe4rz\n\n  " + token + "\t\r" + sample + "\n", "\ufeff" + token + "\r\n\ufeff" + sample + "\r\n",
+			`"` + token + `" ` + "\n'" + sample + "'\n#" + token, utf16,
+		} {
+			if got, err := Tokens([]byte(text), 16); !slices.Equal(got, []string{token, sample}) {
+				t.Errorf("%q: got %q, %v", text, got, err)
 			}
+		}
+	}
+}
+
+func TestOtherLinesAreErrors(t *testing.T) {
+	for _, line := range []string{
+		sample[:15], "--------------------", "production-tokens:", "=====production=====", "--production-tokens--", "[production-tokens]",
+		"//production-tokens", ";production-tokens", "MOSAIK_WEB_TOKEN=", "k8s_worker_token=", "TOKEN=" + sample, "Bearer " + sample,
+		sample + " # worker", sample + "," + sample, `"` + sample, "a passphrase with spaces", "-----BEGIN PUBLIC KEY-----", sample + "\x1a",
+		"<html><body></body></html>", sample + "\xe4",
+	} {
+		got, err := Tokens([]byte("\r\n"+sample+"\r\n"+line+"\r\n"), 16)
+		if got != nil || err == nil || !strings.HasPrefix(err.Error(), "line 3 ") || strings.Contains(err.Error(), line[:10]) {
+			t.Errorf("%q: got %q, %v", line, got, err)
+		}
+	}
+	for _, text := range []string{"", "\ufeff\r\n", "#" + sample} {
+		if got, err := Tokens([]byte(text), 16); err == nil || !strings.Contains(err.Error(), "it has no token") {
+			t.Errorf("%q: got %q, %v", text, got, err)
 		}
 	}
 }

@@ -222,7 +222,7 @@ func fixedAuthority(t *testing.T, opts ...jwt.Option) authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, err := jwt.ParseKey([]byte(publicHex))
+	public, err := jwt.PublicKey("ES256", must(hex.DecodeString(publicHex)))
 	if err != nil {
 		t.Fatal(err)
 	}

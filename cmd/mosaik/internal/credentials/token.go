@@ -18,7 +18,6 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/base/input"
-	"github.com/mosaik-go/mosaik/internal/base/revocation"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 	"github.com/mosaik-go/mosaik/web"
@@ -178,7 +177,7 @@ func tokenToRevoke(cmd *cobra.Command, arg string, isID bool) (jwt.Token, error)
 	case strings.HasPrefix(id, "eyJ"): // a damaged token
 		return token, err
 	case plainID.MatchString(id):
-	case fileOrToken.MatchString(id), fileName.MatchString(id) && !revocation.LooksLikeID(id):
+	case fileOrToken.MatchString(id), fileName.MatchString(id):
 		return token, fmt.Errorf("%w; if this is the id of a token, add --id", err)
 	default:
 		fmt.Fprintf(cmd.ErrOrStderr(), "mosaik: no file is named %q, so it is treated as the id of a token\n", id)

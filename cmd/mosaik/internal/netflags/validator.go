@@ -27,8 +27,8 @@ type Validator struct {
 
 // Add defines the flags.
 func (f *Validator) Add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.keys, "keys", "", "`file` with the keys that verify tickets (jwt.KeyFile)")
-	flags.StringArrayVar(&f.fixedKeys, "fixed-key", nil, "`file` with a key that programs pass to jwt.Keys; may be repeated")
+	flags.StringVar(&f.keys, "keys", "", "PEM or JWK `file` with the keys that verify tickets (jwt.KeyFile)")
+	flags.StringArrayVar(&f.fixedKeys, "fixed-key", nil, "PEM or JWK `file` with a key that programs pass to jwt.Keys; may be repeated")
 	flags.StringArrayVar(&f.revoked, "revoked", nil, "`file` with the ids of revoked nodes and tickets; may be repeated")
 	flags.StringArrayVar(&f.BindBy, "bind-by", nil, "`claim` that may contain the node id: aud or a private claim; may be repeated")
 	f.claims.Add(flags)
@@ -156,7 +156,7 @@ func (f *Claims) Options() (opts []jwt.Option, err error) {
 	return opts, nil
 }
 
-// ReadSigningKey reads a file with one key that signs or verifies tickets.
+// ReadSigningKey reads a PEM or JWK file with one key that signs or verifies tickets.
 func ReadSigningKey(path string) (jwt.Key, error) {
 	text, err := input.ReadFile(path, MaxTokenBytes)
 	if err != nil {
