@@ -127,7 +127,7 @@ func TestEqualStepIsRepetition(t *testing.T) {
 		if text := log.String(); strings.Count(text, "has repeated a step") != 1 || !strings.Contains(text, "source=queue:work job=seven step=ann") {
 			w.Errorf("want one warning about the step ann:\n%s", text)
 		}
-		if got := gatherMetrics(w.T, reg)["steps_repeated_total queue:work ann"]; got != 1 {
+		if got := gatherMetrics(w.T, reg)["steps_repeated_total queue:work"]; got != 1 {
 			w.Errorf("the metric is %v, want 1", got)
 		}
 	})
@@ -212,7 +212,7 @@ func TestStepWarnings(t *testing.T) {
 			return jobs.Permanent(errStepCrash)
 		})
 		want("source=queue:orders job=seven step=pay", 1)
-		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders pay"]; got != 1 {
+		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders"]; got != 1 {
 			w.Errorf("the metric is %v", got)
 		}
 		checkNoError(w.T, replica.Export(w.Context(), io.Discard))
@@ -225,8 +225,8 @@ func TestStepWarnings(t *testing.T) {
 	})
 }
 
-// Step names may contain ids, so the metric counts those beyond its limit without a name.
-func TestChangedStepsBeyondLimitOfMetric(t *testing.T) {
+// Step names may contain ids, so the metric omits them.
+func TestChangedStepsMetricOmitsNames(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		reg := prometheus.NewRegistry()
 		node := w.net.Add(mosaik.WithLogger(slog.New(slog.DiscardHandler)), mosaik.WithMetrics(reg))
@@ -235,7 +235,7 @@ func TestChangedStepsBeyondLimitOfMetric(t *testing.T) {
 		w.queue, w.sums = must(jobs.Connect[int](node, "orders")), must(collections.NewMapClient[string, int](node, "sums"))
 		must(w.queue.Enqueue(w.Context(), 0))
 		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
-			for i := range 105 {
+			for i := range 3 {
 				must(w.sums.Add(collections.Step(ctx, fmt.Sprint("pay", i)), strings.Repeat("a", j.Attempt()), 1))
 			}
 			if j.Attempt() == 1 {
@@ -243,9 +243,8 @@ func TestChangedStepsBeyondLimitOfMetric(t *testing.T) {
 			}
 			return jobs.Permanent(errStepCrash)
 		})
-		got := gatherMetrics(w.T, reg)
-		if last, beyond := got["steps_changed_total queue:orders pay99"], got["steps_changed_total queue:orders "]; last != 1 || beyond != 5 {
-			w.Errorf("the last named step is counted %v times, and the others %v times", last, beyond)
+		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders"]; got != 3 {
+			w.Errorf("the series without the name of a step is %v, want 3", got)
 		}
 	})
 }

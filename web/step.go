@@ -102,7 +102,7 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
 	ctx, c.stepKey, err = c.stepAttempt.BindStep(fingerprint.With(ctx, 0), step)
 	if err == nil && queryParam(c.params, repeatedParam.name, false) {
-		c.stepAttempt.CountRepetition(step)
+		c.stepAttempt.CountRepetition()
 	}
 	return ctx, withFormatPending(c.stepAttempt, err)
 }

@@ -50,7 +50,7 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 	a := call.attempt
 	first := !call.changed.Swap(true)
 	if first {
-		monitorOf(c).changedSteps.inc(c, a.consumer(), call.name,
+		monitorOf(c).changedSteps.inc(c, a.consumer(),
 			"steps_changed_total", "Retries of a step that had another method or other keys than its first write.")
 	}
 	if change == replica.OtherMethod || a.Strict {
@@ -67,14 +67,14 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 // reportRepetition logs and counts a call that repeats a write of its own attempt to c. The handler may have intended two writes.
 func (call *stepCall) reportRepetition(c *Collection) {
 	a := call.attempt
-	a.CountRepetition(call.name)
+	a.CountRepetition()
 	c.NewLogger().Warn("an attempt has repeated a step with an equal write, which is applied only once; "+
 		"if that is not intended, give each write its own name and use StrictSteps", "source", a.consumer(), "job", a.work(), "step", call.name)
 }
 
 // CountRepetition implements clientopt.Attempt.
-func (a *Attempt) CountRepetition(step string) {
-	monitorOf(a.Source).repeatedSteps.inc(a.Source, a.consumer(), step,
+func (a *Attempt) CountRepetition() {
+	monitorOf(a.Source).repeatedSteps.inc(a.Source, a.consumer(),
 		"steps_repeated_total", "Steps that one attempt has used for several equal writes.")
 }
 
@@ -101,29 +101,18 @@ func (c *Collection) WarnAboutExport(s *exchange.Status) {
 	}
 }
 
-// maxNamedSteps limits the series of a stepCounter, because the names of steps may contain ids. Further steps are counted without a name.
-const maxNamedSteps = 100
-
-// stepCounter is a metric of a node by source and step. The zero value is ready to use, and it is safe for concurrent use.
+// stepCounter is a metric of a node by source. It omits the names of steps, which may contain the ids of users, because
+// /metrics needs no token. The zero value is ready to use, and it is safe for concurrent use.
 type stepCounter struct {
-	mu     sync.Mutex
-	vec    *prometheus.CounterVec
-	series map[[2]string]bool
+	once sync.Once
+	vec  *prometheus.CounterVec
 }
 
 // inc counts a step. The first call registers the metric with the node of c, using name and help.
-func (m *stepCounter) inc(c *Collection, source, step, name, help string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.vec == nil {
+func (m *stepCounter) inc(c *Collection, source, name, help string) {
+	m.once.Do(func() {
 		n := c.Local.Node
-		m.vec = metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network)).CounterVec(name, help, "source", "step")
-		m.series = make(map[[2]string]bool)
-	}
-	labels := [2]string{strings.ToValidUTF8(source, "?"), strings.ToValidUTF8(step, "?")}
-	if !m.series[labels] && len(m.series) >= maxNamedSteps {
-		labels[1] = ""
-	}
-	m.series[labels] = true
-	m.vec.WithLabelValues(labels[:]...).Inc()
+		m.vec = metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network)).CounterVec(name, help, "source")
+	})
+	m.vec.WithLabelValues(strings.ToValidUTF8(source, "?")).Inc()
 }

@@ -31,7 +31,7 @@ type Attempt interface {
 	// is unreachable.
 	FormatPending() bool
 	// CountRepetition updates the metric for a step that the attempt has used for several equal writes.
-	CountRepetition(step string)
+	CountRepetition()
 }
 
 // StepSource is the backend of the client of a queue or a log.
