@@ -14,7 +14,8 @@
 //
 // # Access control
 //
-// Without [Token] or [Authorize], the handler serves only clients on the same host. It rejects cross-origin browser
+// In a network with a secret, the handler serves no client until it has [Token], [ScopedTokens], [Authorize] or
+// [AllowLocalUsers]. In other networks, it serves the clients on the same host by default. It rejects cross-origin browser
 // requests unless [Origins] allows them. Always set Token or Authorize behind a reverse proxy: the handler cannot
 // detect every proxy, and the clients of a proxy on the same host would count as local.
 //

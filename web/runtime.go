@@ -37,17 +37,20 @@ func RuntimeCollections(access ...collections.Option) Option {
 }
 
 // RequireRevocations makes the handler respond to scoped tokens with 503 until it has read the revocations from a quorum
-// of the "mosaik node" processes. [Ready] fails during that time. It needs [ScopedTokens] and [RuntimeCollections], and
-// applies to all handlers of the node that have the same access options.
-//
-// Use it in every network that has such processes. Without it, a handler that finds none of them within 3 s of its start
-// cannot tell an outage from a network without them. Unless its node has stored the revocations, it then logs a warning
-// and accepts revoked tokens until it finds one.
+// of the "mosaik node" processes, even if the validator has revocations of its own. Without those, this is the default;
+// see [ScopedTokens]. The option needs ScopedTokens and [RuntimeCollections], and applies to all handlers of the node that
+// have the same access options.
 func RequireRevocations() Option {
 	return func(o *options) error {
 		o.requireRevocations = true
 		return nil
 	}
+}
+
+// needsNodeRevocations reports whether the handler must read the revocations of the storage nodes before it accepts a
+// scoped token. A timeout cannot show that a network has none, so only another source of revocations replaces them.
+func (o *options) needsNodeRevocations() bool {
+	return o.validator != nil && (o.requireRevocations || !o.validator.HasRevocations())
 }
 
 // openMetastore sets s.meta if the handler has the option RuntimeCollections.
@@ -62,7 +65,7 @@ func (s *server) openMetastore() (err error) {
 	if err != nil {
 		return fmt.Errorf("web: RuntimeCollections: %w", err)
 	}
-	if s.options.requireRevocations {
+	if s.options.needsNodeRevocations() {
 		s.meta.RequireRevocations()
 	}
 	s.ticketed = s.options.ticketedCollections()
@@ -284,12 +287,31 @@ func (s *server) dropDeleted() {
 	}
 }
 
-var errRevocationsUnknown = errors.New(`this server cannot check whether tokens are revoked, because it has not reached a quorum of the "mosaik node" processes`)
+var (
+	errRevocationsUnknown = errors.New(`this server cannot check whether tokens are revoked, because it has not reached a quorum of the "mosaik node" processes; ` +
+		`start them with the same collection secret and ticket settings or, if the network has none, give the server a file of revoked tokens with --revoked-tokens or jwt.RevokedFile`)
+	errNoRevocationSource = errors.New(`this server cannot check whether tokens are revoked; add web.RuntimeCollections if the network has "mosaik node" processes, ` +
+		`and otherwise give the validator jwt.RevokedFile or jwt.Revoked`)
+)
+
+// missingRevocations returns why the server lacks the revocations that it needs, or nil. It does not wait.
+func (s *server) missingRevocations() error {
+	switch {
+	case !s.options.needsNodeRevocations():
+		return nil
+	case s.meta == nil:
+		return errNoRevocationSource
+	case !s.meta.Settled():
+		return errRevocationsUnknown
+	default:
+		return nil
+	}
+}
 
 // checkRevocation returns an error if a token is revoked, or if the server does not know the revocations yet.
 func (s *server) checkRevocation(ctx context.Context, tokenID string) error {
 	if s.meta == nil {
-		return nil
+		return metastoreProblem(s.missingRevocations())
 	}
 	if !s.meta.Settled() {
 		var cancel context.CancelFunc

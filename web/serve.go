@@ -40,7 +40,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", location)
 		w.WriteHeader(http.StatusMovedPermanently)
 		return
-	case !ok:
+	case !ok, s.options.statusOnly && relPath != nodeStatusPath:
 		http.NotFound(w, r)
 		return
 	case s.handleCORS(w, r):
@@ -54,7 +54,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r, release, err := s.admit(r, relPath)
 	defer release()
 	if relPath != "" {
-		if err == nil {
+		if err == nil && relPath == nodeStatusPath {
+			err = s.serveNodeStatus(w, r)
+		} else if err == nil {
 			err = s.serveAPI(w, r, relPath)
 		}
 		if err != nil {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/app/monitor"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 )
 
 // statusWatcher holds the watcher of the network's status, which starts with the handler.
@@ -57,6 +59,26 @@ func getStatus(ctx context.Context, c *call) (response, error) {
 			return response{}, context.Cause(ctx)
 		}
 	}
+}
+
+// nodeStatusPath is the path of the serving node's own status.
+const nodeStatusPath = "status"
+
+// serveNodeStatus responds to an admitted request for nodeStatusPath. The status includes the errors of jobs, so it needs
+// the same scope as api/status. If serveNodeStatus returns an error, the caller writes the response.
+func (s *server) serveNodeStatus(w http.ResponseWriter, r *http.Request) error {
+	if !isSafeMethod(r.Method) {
+		return methodNotAllowed(r.Method, []string{http.MethodGet})
+	}
+	if err := requireAccessToAll(scopesOf(r), scope.Read); err != nil {
+		return err
+	}
+	setCacheHeaders(w.Header(), "")
+	w.Header()["Content-Type"] = jsonContentType
+	out := json.NewEncoder(w)
+	out.SetIndent("", "  ")
+	_ = out.Encode(s.net.Status()) // An error means that the client has disconnected.
+	return nil
 }
 
 // subscribeStatus subscribes to the status of the network. A slow subscriber skips to the latest status.

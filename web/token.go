@@ -24,8 +24,11 @@ import (
 // combined.
 //
 // A token must have an expiry, unless v allows otherwise, and an id (jti). Requests and event streams end within a
-// second after their token has expired or was revoked. To revoke tokens, use [RuntimeCollections] together with
-// [RequireRevocations], or use [jwt.Revoked] or [jwt.RevokedFile].
+// second after their token has expired or was revoked.
+//
+// The handler responds to scoped tokens with 503 until it has the revocations. With [RuntimeCollections], it reads them
+// from a quorum of the "mosaik node" processes, and keeps them through an outage. In a network without such processes,
+// give v the option [jwt.RevokedFile] or [jwt.Revoked].
 func ScopedTokens(v *jwt.BearerValidator) Option {
 	return func(o *options) error {
 		if v == nil {

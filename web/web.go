@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -26,6 +27,8 @@ type options struct {
 	validator      *jwt.BearerValidator // nil if scoped tokens are not accepted
 	rateLimit      *int                 // nil for the default
 	readOnly       bool
+	localUsers     bool // set by AllowLocalUsers
+	statusOnly     bool
 	authorize      func(*http.Request) error
 	origins        []string
 	crossOrigin    *http.CrossOriginProtection
@@ -62,7 +65,8 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 	s.metrics = newMetrics(node.Of(net))
 	s.configureLimits()
 	s.configureAccess()
-	if s.start() == nil {
+	if s.start() == nil && !s.options.statusOnly {
+		s.logUnusableAccess()
 		s.liveWatcher()
 	}
 	return s
@@ -74,6 +78,20 @@ func disabled(net *mosaik.Network, err error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	})
+}
+
+// logUnusableAccess logs the combinations of options with which the handler rejects all clients or all scoped tokens.
+func (s *server) logUnusableAccess() {
+	log := node.Of(s.net).Logger
+	if s.options.authorize != nil {
+		return
+	}
+	if !s.options.usesTokens() && !s.trustsLocalUsers() {
+		log.Error("the web handler rejects all clients", "err", errNoTokenConfigured)
+	}
+	if s.meta == nil && s.options.needsNodeRevocations() {
+		log.Error("the web handler rejects all scoped tokens", "err", errNoRevocationSource)
+	}
 }
 
 // Prefix sets the path at which the handler is mounted, such as "/mosaik/". It is not needed behind [http.StripPrefix].
@@ -105,9 +123,27 @@ func Token(token string) Option {
 	}
 }
 
-// Authorize delegates access control to the application, for example to its login. It takes precedence over [Token]
-// and [ScopedTokens]. accept is called for each request except those for static assets and CORS preflights, and must be safe for concurrent
-// use.
+// RequiresToken reports whether clients on the same host need a token by default. That is the case if the network has a
+// secret, because the handler would otherwise give the node's access to users who do not know the secret. While the
+// secret is optional, those users can join the network anyway, and the result is false.
+func RequiresToken(net *mosaik.Network) bool {
+	n := node.Of(net)
+	return n.Secret != "" && !transport.SecretOptional(n.FormerSecrets)
+}
+
+// AllowLocalUsers gives all users of this host full access without a token, even if the network has a secret or the
+// handler accepts tokens. A token that a client sends in the Authorization header is still checked and limits its access.
+// Do not use the option behind a proxy on the same host, whose clients may count as local.
+func AllowLocalUsers() Option {
+	return func(o *options) error {
+		o.localUsers = true
+		return nil
+	}
+}
+
+// Authorize delegates access control to the application, for example to its login. It takes precedence over [Token],
+// [ScopedTokens] and [AllowLocalUsers]. accept is called for each request except those for static assets and CORS
+// preflights, and must be safe for concurrent use.
 //
 // If accept returns nil, the request is allowed from any host. Otherwise the response has the error's message and the
 // status 403 or, for a [functions.Error], the status that corresponds to its code.
@@ -125,6 +161,15 @@ func Authorize(accept func(*http.Request) error) Option {
 func ReadOnly() Option {
 	return func(o *options) error {
 		o.readOnly = true
+		return nil
+	}
+}
+
+// StatusOnly limits the handler to the path "status", which shows [mosaik.Network.Status] as JSON to the clients that may
+// read api/status. The handler then does not poll other nodes.
+func StatusOnly() Option {
+	return func(o *options) error {
+		o.statusOnly = true
 		return nil
 	}
 }

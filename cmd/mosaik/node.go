@@ -43,7 +43,7 @@ start later can use the node as a bootstrap peer, even if all other nodes have s
 With --map, --queue and the other collection flags, the node replicates collections of any type.
 Three such nodes form a replicated store for shell scripts and programs in any language:
 
-  mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
+  MOSAIK_SECRET=$(cat secret) mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
 
 If "mosaik map put" makes the first write to such a collection, its keys and values are strings.
@@ -52,8 +52,9 @@ If a Go program opens the collection first, the collection has that program's ty
 The node also replicates the collections that "mosaik collection create" or the HTTP API creates at
 run time. Their values are any JSON.
 
-With --http, the node also serves the web page and the HTTP API, like "mosaik web". Unless a token
-is configured, it serves them only to direct clients on the same host.
+With --http, the node also serves the web page and the HTTP API, like "mosaik web". In a network
+with a secret, that needs a token or --allow-local-users. In other networks, a node without a token
+serves only direct clients on the same host.
 
 If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -157,7 +158,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.StringVar(&leaderTag, "prefer-leader", "", "`tag` or zone of the nodes that should lead the collections; use the same value on all nodes")
 	flags.BoolVar(&earlyCommit, "early-commit", false, "with two or three voters, complete a write on a follower in one round trip if the leader has this flag too; writes stay durable, but a stale read on the leader can miss one")
 	flags.BoolVar(&noComparison, "no-state-comparison", false, "do not compare the states of the collections automatically; use it on all nodes or on none")
-	server.add(cmd, "", "`address` for the page and the API, such as :7070, and for /ready, /metrics and /status, which have no authentication")
+	server.add(cmd, "", "`address` for the page, the API and /status, such as :7070, and for /ready and /metrics, which need no token")
 	flags.BoolVar(&cfg.NoAPI, "no-api", false, "with --http, serve only /ready, /metrics and /status")
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the join information as one line of JSON, and again when the addresses change")
@@ -173,12 +174,14 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 		}
 		return nil
 	}
-	if cfg.Web, err = f.options(); err != nil {
+	if cfg.Web, err = f.options(cmd); err != nil {
 		return err
 	}
 	log := slog.New(logqueue.New(cfg.Log.Handler(), nil).Handler()) // standard error may be a full pipe
-	switch tokens, err := f.staticTokens(); {
-	case err != nil && f.tokenFile == "": // The variable may be meant for another program, and must not stop the node.
+	tokens, err := f.staticTokens()
+	cfg.WebAccess = tokens != nil || f.tokenKeys != "" || f.allowLocalUsers
+	switch {
+	case errors.Is(err, errShortEnvToken): // The variable may be meant for another program, and must not stop the node.
 		log.Error("the page and the API are disabled", "err", err)
 		cfg.NoAPI = true
 	case err != nil:

@@ -29,12 +29,13 @@ type serverFlags struct {
 	tokenFile                               string
 	tokenKeys, tokenAudience, revokedTokens string
 	origins                                 []string
+	allowLocalUsers                         bool
 	readOnly, requireRevocations            bool
 	rateLimit                               int
 }
 
 // serverFlagNames lists the flags that need --http.
-var serverFlagNames = []string{"tls-cert", "tls-key", "token-file", "token-keys", "token-audience", "revoked-tokens", "require-revocations", "origin", "read-only", "rate-limit"}
+var serverFlagNames = []string{"tls-cert", "tls-key", "token-file", "token-keys", "token-audience", "revoked-tokens", "require-revocations", "allow-local-users", "origin", "read-only", "rate-limit"}
 
 // add registers the flags. address and usage are the default and the help text of --http.
 func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
@@ -46,14 +47,15 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
 	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")
-	flags.BoolVar(&f.requireRevocations, "require-revocations", false, "respond to scoped tokens with 503 until the server has read the revocations from a quorum of the \"mosaik node\" processes")
+	flags.BoolVar(&f.requireRevocations, "require-revocations", false, "respond to scoped tokens with 503 until the server has read the revocations from a quorum of the \"mosaik node\" processes (default true without --revoked-tokens)")
+	flags.BoolVar(&f.allowLocalUsers, "allow-local-users", false, "give all users of this host full access without a token, even if the network has a secret; do not use it behind a proxy on this host")
 	flags.StringArrayVar(&f.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
 	flags.BoolVar(&f.readOnly, "read-only", false, "reject all HTTP requests that may modify state")
 	flags.IntVar(&f.rateLimit, "rate-limit", web.DefaultRateLimit, "maximum `number` of requests per second for each token; 0 removes the limit")
 }
 
 // options returns the options of the handler, except for the static token.
-func (f *serverFlags) options() ([]web.Option, error) {
+func (f *serverFlags) options(cmd *cobra.Command) ([]web.Option, error) {
 	for _, o := range f.origins {
 		if err := http.NewCrossOriginProtection().AddTrustedOrigin(o); err != nil {
 			return nil, fmt.Errorf("--origin: %w", err)
@@ -66,6 +68,9 @@ func (f *serverFlags) options() ([]web.Option, error) {
 	if f.readOnly {
 		opts = append(opts, web.ReadOnly())
 	}
+	if f.allowLocalUsers {
+		opts = append(opts, web.AllowLocalUsers())
+	}
 	if f.tokenKeys == "" {
 		if f.tokenAudience != "" || f.revokedTokens != "" {
 			return nil, errors.New("--token-audience and --revoked-tokens require --token-keys")
@@ -75,10 +80,12 @@ func (f *serverFlags) options() ([]web.Option, error) {
 		}
 		return opts, nil
 	}
+	conditions := []jwt.Option{jwt.KeyFile(f.tokenKeys)}
 	if f.requireRevocations {
 		opts = append(opts, web.RequireRevocations())
+	} else if cmd.Flags().Changed("require-revocations") {
+		conditions = append(conditions, jwt.Revoked(noRevocations{}))
 	}
-	conditions := []jwt.Option{jwt.KeyFile(f.tokenKeys)}
 	if f.tokenAudience != "" {
 		conditions = append(conditions, jwt.Audience(f.tokenAudience))
 	}
@@ -92,15 +99,30 @@ func (f *serverFlags) options() ([]web.Option, error) {
 	return append(opts, web.ScopedTokens(validator)), nil
 }
 
+// noRevocations is an empty [jwt.List]. With it, --require-revocations=false has the effect of an empty --revoked-tokens file.
+type noRevocations struct{}
+
+// Has implements jwt.List.
+func (noRevocations) Has(string) bool { return false }
+
+// Version implements jwt.List.
+func (noRevocations) Version() int { return 0 }
+
+// errShortEnvToken reports that the environment variable has a token that could be guessed.
+var errShortEnvToken = fmt.Errorf("$%s: the token is too short", webTokenEnv)
+
 // staticTokens returns the tokens from --token-file or the environment, or nil if there are none.
 func (f *serverFlags) staticTokens() ([]string, error) {
 	if f.tokenFile == "" {
-		token := input.Setting(os.Getenv(webTokenEnv))
-		if token == "" {
+		value, set := os.LookupEnv(webTokenEnv)
+		token := input.Setting(value)
+		switch {
+		case !set:
 			return nil, nil
-		}
-		if len(token) < web.MinTokenLength {
-			return nil, fmt.Errorf("$%s: the token has %d characters, want at least %d", webTokenEnv, len(token), web.MinTokenLength)
+		case token == "": // typically the output of a command that has failed
+			return nil, fmt.Errorf("$%s is set but empty; set it to the token, or unset it", webTokenEnv)
+		case len(token) < web.MinTokenLength:
+			return nil, fmt.Errorf("%w: it has %d characters, want at least %d", errShortEnvToken, len(token), web.MinTokenLength)
 		}
 		return []string{token}, nil
 	}
@@ -108,10 +130,7 @@ func (f *serverFlags) staticTokens() ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--token-file: %w", err)
 	}
-	if input.Setting(string(text)) == "" {
-		return nil, errors.New("--token-file: the file is empty")
-	}
-	tokens, err := tokentext.InitialTokens(string(text), web.MinTokenLength)
+	tokens, err := tokentext.Tokens(text, web.MinTokenLength)
 	if err != nil {
 		return nil, fmt.Errorf("--token-file: %w", err)
 	}
@@ -125,11 +144,6 @@ func (f *serverFlags) staticTokenOption(log *slog.Logger, tokens []string) web.O
 	if info, err := os.Stat(f.tokenFile); err == nil && info.Mode().IsRegular() && !inherited {
 		return web.TokenFile(f.tokenFile)
 	}
-	source := "the token file"
-	if f.tokenFile == "" {
-		source = "$" + webTokenEnv
-	}
-	tokentext.Warn(log, source, tokens[0])
 	if len(tokens) > 1 {
 		log.Warn("only the first token is valid, because the token file is a pipe or a file descriptor", "tokens", len(tokens))
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -20,7 +19,6 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
-	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/names"
@@ -36,12 +34,8 @@ type webConfig struct {
 	network     string
 	options     []mosaik.Option
 	server      serverFlags
-	collections []web.Option // options for the collections that require tickets or secrets
+	handler     []web.Option // all options of the handler except the static token
 	out, errOut io.Writer
-
-	access []collections.Option // of the run-time collections and the revocations
-	// usesMarker is set if a revocationMarker decides whether revocations are required.
-	usesMarker bool
 }
 
 func webCommand() *cobra.Command {
@@ -58,32 +52,30 @@ programs in any language can read and write collections, call functions and subs
 
   curl http://127.0.0.1:7070/api/status
 
-On a loopback address, no token is required by default. On any other address, all clients need a
-token. Set a static token with --token-file or $` + webTokenEnv + `, or accept scoped tokens with
---token-keys; otherwise the command generates a token and prints it as part of the URL. Always use
-tokens behind a reverse proxy, because the server cannot detect every proxy on the same host.
-
-Once the command has read the revocations of a network, it records that in the user's cache
-directory, and --require-revocations becomes the default for that network on this host.
+All clients need a token if the network has a secret, or if the address is not a loopback address.
+Set a static token with --token-file or $` + webTokenEnv + `, or accept scoped tokens with
+--token-keys. Otherwise the command generates a token, and the URL that it prints logs a browser in.
+With --allow-local-users, the users of this host need no token. Always use tokens behind a reverse
+proxy, because the server cannot detect every proxy on the same host.
 
 The paths /ready and /metrics need no token.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.options, err = network.Options(); err != nil {
 				return err
 			}
-			if cfg.collections, err = webAccessOptions(&access, collectionNames); err != nil {
+			if cfg.handler, err = cfg.server.options(cmd); err != nil {
 				return err
 			}
-			cfg.access, err = access.Options()
+			protected, err := webAccessOptions(&access, collectionNames)
 			if err != nil {
 				return err
 			}
+			cfg.handler = append(cfg.handler, protected...)
 			limited, err := memory.Apply()
 			if err != nil {
 				return err
 			}
 			cfg.options = append(cfg.options, limited)
-			cfg.usesMarker = cfg.server.tokenKeys != "" && !cmd.Flags().Changed("require-revocations")
 			cfg.network, cfg.out, cfg.errOut = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return cfg.run(cmd.Context())
 		},
@@ -98,10 +90,6 @@ The paths /ready and /metrics need no token.`,
 
 // run serves HTTP until ctx is canceled.
 func (c *webConfig) run(ctx context.Context) error {
-	opts, err := c.server.options()
-	if err != nil {
-		return err
-	}
 	log := slog.New(slog.NewTextHandler(c.errOut, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	server, err := httpserver.Listen(ctx, c.server.Config, log)
 	if err != nil {
@@ -112,32 +100,23 @@ func (c *webConfig) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if tokens == nil && c.server.tokenKeys == "" && !server.IsLoopback() {
-		tokens = []string{rand.Text()}
-	}
-	page := server.URL()
-	if tokens != nil {
-		opts = append(opts, c.server.staticTokenOption(log, tokens))
-		page += "?token=" + url.QueryEscape(tokens[0])
-	}
 	metrics := prometheus.NewRegistry()
 	network, err := mosaik.New(ctx, c.network, append([]mosaik.Option{mosaik.WithLogger(log), mosaik.WithMetrics(metrics), mosaik.WithName(webNodeName())}, c.options...)...)
 	if err != nil {
 		return err
 	}
 	defer network.Close()
-	if c.usesMarker {
-		marker, err := openRevocationMarker(network, c.access, log)
-		if err != nil {
-			return err
-		}
-		defer marker.close()
-		if marker.exists {
-			opts = append(opts, web.RequireRevocations())
-		}
+	opts, page := c.handler, server.URL()
+	needsToken := !server.IsLoopback() || web.RequiresToken(network) && !c.server.allowLocalUsers
+	switch {
+	case tokens != nil: // The user knows this token, and standard output may go to a log.
+		opts = append(opts, c.server.staticTokenOption(log, tokens))
+	case needsToken && c.server.tokenKeys == "":
+		token := rand.Text()
+		opts, page = append(opts, web.Token(token)), page+"?token="+token
 	}
 	web.MonitorCertificate(network, server.TLS(), c.server.CertFile)
-	api := web.Handler(network, append(opts, c.collections...)...)
+	api := web.Handler(network, opts...)
 	fmt.Fprintln(c.out, page)
 	var wg sync.WaitGroup
 	defer wg.Wait()

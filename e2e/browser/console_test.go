@@ -43,7 +43,9 @@ type console struct {
 func openConsole(t *testing.T) *console {
 	c, key := &console{browser: openBrowser(t), net: openNode(t)}, must(jwt.GenerateKey("EdDSA"))
 	mux := http.NewServeMux()
-	mux.Handle("/", web.Handler(c.net, web.ScopedTokens(must(jwt.NewBearerValidator(jwt.Keys(must(key.Public())))))))
+	revoked := filepath.Join(t.TempDir(), "revoked")
+	check(os.WriteFile(revoked, nil, 0o600))
+	mux.Handle("/", web.Handler(c.net, web.ScopedTokens(must(jwt.NewBearerValidator(jwt.Keys(must(key.Public())), jwt.RevokedFile(revoked))))))
 	mux.Handle("/page/", http.FileServer(http.Dir("../../web")))
 	server := httptest.NewServer(mux)
 	t.Cleanup(func() {

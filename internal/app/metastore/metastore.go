@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -77,8 +76,6 @@ type Store struct {
 
 	statuses sharedStatus
 
-	quorumWanted chan struct{} // signals that a call waits for quorumSeen; capacity 1
-
 	demand  chan struct{} // signals that a call needs the map; capacity 1
 	waiting atomic.Int64  // the number of calls that wait for the map
 	view    atomic.Pointer[view]
@@ -88,10 +85,9 @@ type Store struct {
 	bootstrapping atomic.Bool
 	wasReady      atomic.Bool // the node has reported that it is ready
 
-	required      atomic.Bool // see Store.RequireRevocations
-	quorumSeen    atomic.Bool // this node has seen a quorum of the storage nodes that it expects
-	historySeen   atomic.Bool // the log store or a peer has shown that the network is not new; never cleared
-	absentWarning sync.Once
+	required    atomic.Bool // see Store.RequireRevocations
+	quorumSeen  atomic.Bool // this node has seen a quorum of the storage nodes that it expects
+	historySeen atomic.Bool // the log store or a peer has shown that the network is not new; never cleared
 }
 
 // view is an immutable description of the local replica of the map. It is replaced after every change.
@@ -126,7 +122,6 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 	return node.Attach(node.Of(net), "metastore "+group.String(), func(n *node.Node) (*Store, error) {
 		ctx, cancel := context.WithCancel(context.Background())
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
-		s.quorumWanted = make(chan struct{}, 1)
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
 		s.ticket.Store(newTicketPeriod())
 		s.access.Store(newTicketPeriod())

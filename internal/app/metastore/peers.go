@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -106,34 +106,14 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 		if s.peerHasCollections() {
 			s.historySeen.Store(true)
 		}
-		if len(s.storageNodes()) <= s.expectedNodes()/2 {
-			select {
-			case <-changed:
-			case <-s.quorumWanted: // a recovery does not change the catalog
-			case <-ctx.Done():
-			}
+		if len(s.storageNodes()) <= s.opts.Members/2 {
+			chans.Wait(ctx, changed)
 			continue
 		}
 		backoff.Sleep(ctx, syncTimeout) // Nodes of earlier releases have the tag before they report the map in their store.
-		nodes, expected := s.statusOf(ctx, s.storageNodes()), s.expectedNodes()
-		if slices.ContainsFunc(nodes, unadvertised) {
-			expected = s.opts.Members // after a recovery, this node alone may be a quorum, and would overlook the map of that peer
-		}
-		s.quorumSeen.Store(len(slices.DeleteFunc(nodes, unadvertised)) > expected/2)
+		nodes := slices.DeleteFunc(s.statusOf(ctx, s.storageNodes()), unadvertised)
+		s.quorumSeen.Store(len(nodes) > s.opts.Members/2)
 	}
-}
-
-// expectedNodes returns the number of storage nodes of which a quorum must respond. An operator who has recovered a group has given
-// up the lost nodes together with their data, so only the current voters of that group count.
-func (s *Store) expectedNodes() int {
-	expected := s.opts.Members
-	byOperator := func(a status.Ancestor) bool { return a.How == groups.ForkedByOrder.String() }
-	for _, g := range s.net.Status().Groups {
-		if g.Online && slices.ContainsFunc(g.Lineage, byOperator) {
-			expected = min(expected, g.Voters)
-		}
-	}
-	return expected
 }
 
 // statusOf returns the statuses of those nodes that respond.

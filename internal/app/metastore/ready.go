@@ -88,6 +88,9 @@ func (s *Store) groupReady(h jsoncollection.Handle) error {
 	if g.Ready || (lacksOnlyVote && s.wasReady.Load()) {
 		return nil
 	}
+	if g.Failed != nil { // The cause may quote stored data, and /ready needs no token.
+		return fmt.Errorf("%s %s has failed on this node; the log has the cause", c.Kind, c.Name)
+	}
 	return fmt.Errorf("%s %s: %s", c.Kind, c.Name, cmp.Or(g.Reason, g.Note, "waiting for a vote"))
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
@@ -74,51 +73,26 @@ func (s *Store) RequireRevocations() {
 	}
 }
 
-// AwaitRevocations waits until this node has read the map, without making the storage nodes create it.
-func (s *Store) AwaitRevocations(ctx context.Context) error {
-	_, err := s.await(ctx, (*view).current)
-	return err
-}
-
 // Revoked reports whether the token with an id is revoked. It reads the local replica. If that has not caught up since
 // the node started, Revoked waits until it has or ctx is done, and then fails with [ErrUnavailable].
 //
-// If no known node has the map, no token is revoked, unless the node has a reason to expect the map; see expectsMap.
+// Without [Store.RequireRevocations], no token is revoked while the map is absent, so the caller needs another source of
+// revocations.
 func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 	for {
 		v, err := s.settled(ctx)
-		switch {
-		case err != nil:
+		if err != nil || v.absent {
 			return false, err
-		case !v.absent:
-			if revoked := v.records.Has(revokedPrefix + tokenID); revoked || v.current() {
-				return revoked, nil
-			}
-		case !s.expectsMap():
-			s.absentWarning.Do(s.warnWithoutStorageNodes)
-			return false, nil
-		default:
-			chans.Signal(s.quorumWanted)
-			if !backoff.Sleep(ctx, peersInterval) {
-				return false, s.unavailable()
-			}
 		}
-	}
-}
-
-// expectsMap reports whether nodes that are down or unreachable may have the map although no known node has it. That is
-// assumed after RequireRevocations, and on a storage node that has not seen a quorum of the others.
-func (s *Store) expectsMap() bool { return s.required.Load() || !s.quorumSeen.Load() }
-
-func (s *Store) warnWithoutStorageNodes() {
-	if len(s.storageNodes()) == 0 {
-		s.log.Warn(`accepting scoped tokens without checking the revocations of "mosaik token revoke", because no "mosaik node" process was found; ` +
-			"if the network has such processes, use --require-revocations or web.RequireRevocations")
+		// A replica that was reset during the lookup may lack the revocation.
+		if revoked := v.records.Has(revokedPrefix + tokenID); revoked || v.current() {
+			return revoked, nil
+		}
 	}
 }
 
 // Settled reports whether [Store.Revoked] would return without waiting.
 func (s *Store) Settled() bool {
 	v := s.view.Load()
-	return v.current() || s.discovered() && !s.expectsMap() && s.isAbsent(v)
+	return v.current() || s.discovered() && s.isAbsent(v)
 }

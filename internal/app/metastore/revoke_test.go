@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/collections"
 )
 
 // wantUnknown checks that a store cannot tell whether a token is revoked.
@@ -71,31 +70,6 @@ func TestLastStorageNodeStops(t *testing.T) {
 		c.wantUnknown(server)
 		c.Resume(1)
 		c.Resume(2)
-	})
-}
-
-// A storage node without the map cannot reach a quorum of its members. It stops waiting for them once an operator has recovered
-// one of its groups, but not because the group is online.
-func TestRevocationsAfterRecovery(t *testing.T) {
-	simulate(t, func(t *testing.T, c *cluster) {
-		var maps []*collections.Map[string, int]
-		for range 3 {
-			maps = append(maps, must(collections.NewMap[string, int](c.addProgram(), "stock", collections.ExpectMembers(3)))(t))
-		}
-		stock := maps[0]
-		c.WaitFor("three voters", func() bool { return stock.Status().Group.Online && stock.Status().Group.Voters == 3 })
-		survivor := must(Open(c.Node(0), Options{Voter: true, Members: 3}))(t)
-		c.wantUnknown(survivor)
-		c.Isolate(0)
-		c.WaitFor("the loss of the quorum", func() bool { return !stock.Status().Group.Online })
-		c.wantUnknown(survivor)
-
-		c.WaitUntil("the recovery", func() error { return stock.Recover(c.ctx, must(stock.RecoveryPlan(c.ctx))(t)) })
-		ctx, cancel := context.WithTimeout(c.ctx, discoveryTimeout)
-		defer cancel()
-		if must(survivor.Revoked(ctx, "id"))(t) || !survivor.Settled() {
-			t.Error("the token is revoked, or the next request would wait")
-		}
 	})
 }
 

@@ -59,6 +59,8 @@ type Config struct {
 	HTTP httpserver.Config
 	// Web holds the options of the page and the API.
 	Web []web.Option
+	// WebAccess is set if Web has an option that admits clients, such as a token.
+	WebAccess bool
 	// NoAPI limits the HTTP server to /ready, /status and /metrics.
 	NoAPI bool
 	// JSON selects JSON output for the announcement.
@@ -152,6 +154,9 @@ func run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.net.Close()) }()
+	if err := d.checkHTTPAccess(); err != nil {
+		return err
+	}
 	if err := d.open(); err != nil {
 		return err
 	}

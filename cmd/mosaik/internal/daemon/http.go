@@ -2,8 +2,7 @@ package daemon
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
+	"errors"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -11,23 +10,29 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
+// checkHTTPAccess returns an error if the node would serve an API that no client may use.
+func (d *daemon) checkHTTPAccess() error {
+	servesAPI := d.cfg.HTTP.Address != "" && !d.cfg.NoAPI
+	if servesAPI && !d.cfg.WebAccess && web.RequiresToken(d.net) {
+		return errors.New(`--http: the network has a secret, so the API needs a token; create one with "(umask 077; openssl rand -hex 32 >token)" and pass --token-file token, ` +
+			"or set $MOSAIK_WEB_TOKEN or --token-keys; --allow-local-users admits all users of this host without a token, and --no-api serves only the paths for monitoring")
+	}
+	return nil
+}
+
 // serveHTTP serves the monitoring paths and the API until ctx is canceled or the server fails.
 func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error {
 	web.MonitorCertificate(d.net, server.TLS(), d.cfg.HTTP.CertFile)
-	routes := httpserver.Routes{API: http.NotFoundHandler(), Metrics: d.metrics, Status: http.HandlerFunc(d.serveStatus), Ready: d.checkReady}
+	opts := append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...), web.Backups()}, d.cfg.Web...)
+	if d.cfg.NoAPI {
+		opts = append(opts, web.StatusOnly())
+	}
+	routes := httpserver.Routes{API: web.Handler(d.net, opts...), Metrics: d.metrics, Ready: d.checkReady}
 	if !d.cfg.NoAPI {
-		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...), web.Backups()}, d.cfg.Web...)...)
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
 	d.cfg.Log.Info("serving /ready, /metrics and /status", "address", server.Addr())
 	return server.Serve(ctx, routes, node.Of(d.net).HTTPConnectionLimit())
-}
-
-func (d *daemon) serveStatus(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	out := json.NewEncoder(w)
-	out.SetIndent("", "  ")
-	_ = out.Encode(d.net.Status()) // fails only if the client has disconnected
 }
 
 // checkReady returns the reason why a rolling update or a load balancer should wait for this node, or nil if the node

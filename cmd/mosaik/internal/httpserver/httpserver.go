@@ -104,14 +104,13 @@ func (s *Server) URL() string {
 	return "http://" + address + "/"
 }
 
-// Routes holds what a server serves. The monitoring paths /ready, /metrics and /status need no authentication.
+// Routes holds what a server serves. The monitoring paths /ready and /metrics need no authentication, so they must
+// not show keys, values or the errors of jobs.
 type Routes struct {
 	// Ready returns the reason why /ready responds with 503, or nil.
 	Ready func(context.Context) error
 	// Metrics is served at /metrics. Serve adds the metrics of the process to it.
 	Metrics *prometheus.Registry
-	// Status serves /status. It may be nil.
-	Status http.Handler
 	// API serves all other paths.
 	API http.Handler
 }
@@ -127,12 +126,9 @@ func (r Routes) handler() http.Handler {
 		fmt.Fprintln(w, "ready")
 	})
 	monitoring.Handle("GET /metrics", promhttp.HandlerFor(r.Metrics, promhttp.HandlerOpts{}))
-	if r.Status != nil {
-		monitoring.Handle("GET /status", r.Status)
-	}
 	// The API is not part of the mux, which would redirect paths whose keys contain dots or repeated slashes.
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if path := req.URL.Path; path != "/ready" && path != "/metrics" && (path != "/status" || r.Status == nil) {
+		if path := req.URL.Path; path != "/ready" && path != "/metrics" {
 			r.API.ServeHTTP(w, req)
 			return
 		}
