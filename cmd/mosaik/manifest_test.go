@@ -127,6 +127,7 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	steps := job.Spec.JobTemplate.Spec.Template.Spec.InitContainers
 	fetch, verify := steps[1], steps[2]
+	fetchWords := strings.Fields(fetch.Args[0])
 	verifyCmd, _, _ := rootCommand().Find(verify.Args)
 	pod := set.Spec.Template
 	if len(pod.Spec.Containers) != 1 {
@@ -171,10 +172,11 @@ func TestKubernetesManifest(t *testing.T) {
 		"the readiness probe requests /ready": flags["http"] == fmt.Sprintf(":%d", c.ReadinessProbe.HTTPGet.Port) && c.ReadinessProbe.HTTPGet.Path == "/ready",
 		"the data is on the volume":           len(c.VolumeMounts) == 1 && strings.HasPrefix(flags["data"], c.VolumeMounts[0].MountPath+"/") && c.VolumeMounts[0].Name == set.Spec.VolumeClaimTemplates[0].Metadata.Name,
 		"the API service selects the pods":    api.Spec.Selector.App == pod.Metadata.Labels["app"] && flags["http"] == fmt.Sprintf(":%d", api.Spec.Ports[0].Port),
-		"the job requests the API":            slices.Contains(fetch.Args, "http://"+api.Metadata.Name+flags["http"]+"/api/backup"),
+		"the job requests the API":            slices.Contains(fetchWords, "http://"+api.Metadata.Name+flags["http"]+"/api/backup"),
 		"the job has the token of the nodes":  c.Env[len(c.Env)-1].Name == "MOSAIK_WEB_TOKEN" && fetch.Env[0].ValueFrom == c.Env[len(c.Env)-1].ValueFrom,
+		"no argument has the token":           !strings.Contains(fetch.Args[0], "$(") && strings.Contains(fetch.Args[0], `$TOKEN" | curl -fsS -H @- `),
 		"the backup is private":               slices.Equal(steps[0].Args, []string{"install", "-m", "600", "/dev/null", verify.Args[1]}),
-		"the job verifies the backup":         verifyCmd.Name() == "verify" && slices.Contains(fetch.Args, verify.Args[1]),
+		"the job verifies the backup":         verifyCmd.Name() == "verify" && slices.Contains(fetchWords, verify.Args[1]),
 		"the process can write to the volume": pod.Spec.SecurityContext.FSGroup == pod.Spec.SecurityContext.RunAsUser,
 	} {
 		if !ok {

@@ -20,7 +20,8 @@ spec:
               volumeMounts: [{name: backups, mountPath: /backups}]
             - name: fetch
               image: curlimages/curl
-              args: [-fsS, -H, "Authorization: Bearer $(TOKEN)", -o, /backups/new.tar, "http://shop-api:8080/api/backup"]
+              command: [sh, -c]    # the host's process list would show a token in the arguments of curl
+              args: ['echo "Authorization: Bearer $TOKEN" | curl -fsS -H @- -o /backups/new.tar http://shop-api:8080/api/backup']
               env:
                 - {name: TOKEN, valueFrom: {secretKeyRef: {name: shop, key: token}}}
               resources: {requests: {cpu: 100m, memory: 32Mi}}
