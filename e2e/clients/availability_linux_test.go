@@ -140,6 +140,6 @@ func TestUncertainWriteAtFullServer(t *testing.T) {
 func TestShortScriptSkipsLookups(t *testing.T) {
 	t.Parallel()
 	url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "1") }))
-	urls := strings.Repeat(url+",", 20) + "http://unused.test" // Hedged requests do not reach the last server.
+	urls := strings.Repeat(url+",", 20) + "https://unused.test" // Hedged requests do not reach the last server.
 	proctest.Start(t, node.command(t, urls, "outages", "exit", node.program)).Finish()
 }

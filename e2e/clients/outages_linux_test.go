@@ -214,69 +214,6 @@ func TestSlowSubscriberCatchesUp(t *testing.T) {
 	scripts.next(t, "online")
 }
 
-// The clients fail over to other servers while the name server fails or is silent. With the nsswitch.conf of Fedora, glibc
-// reports both as "no such name".
-func TestFailoverWithoutDNS(t *testing.T) {
-	t.Parallel()
-	s := newStore(t, 3, "--map m")
-	var urls []string
-	for i, url := range s.urls() {
-		urls = append(urls, strings.Replace(url, "127.0.0.1", fmt.Sprintf("host%d.test", i), 1))
-	}
-	var scripts outageScripts
-	for _, scenario := range []string{"dns-fails", "dns-silent", "dns-noname", "reader"} {
-		scripts = append(scripts, startOutageScripts(t, s, scenario, urls...)...)
-	}
-	scripts.next(t, "resolved")
-	for _, n := range s.nodes { // A connection that a hedged request has left open would need no lookup.
-		n.Kill()
-	}
-	s.nodes[1].start()
-	s.nodes[2].start()
-	scripts.send("write")
-	scripts.finish()
-}
-
-// The clients do not write to the last address of a name that no longer exists, once another network has that
-// address. That also holds if the name was deleted during an outage of the name server.
-func TestDeletedName(t *testing.T) {
-	t.Parallel()
-	s := newStore(t, 1, "--map m")
-	url := strings.Replace(s.nodes[0].url, "127.0.0.1", "host.test", 1)
-	scripts := append(startOutageScripts(t, s, "deleted", url), startOutageScripts(t, s, "deleted-outage", url)...)
-	scripts.next(t, "written")
-	s.nodes[0].Kill() // closes the connections, which need no lookup
-	s.nodes[0].args = []string{"node", "other", "--data", filepath.Join(s.dir, "other"), "--members", "1", "--map", "m"}
-	s.nodes[0].start()
-	s.nodes[0].awaitReady()
-	scripts.send("write")
-	scripts.finish()
-}
-
-// A reader with a host name also works behind a proxy that responds to api/about with a page.
-func TestReaderWithoutAbout(t *testing.T) {
-	t.Parallel()
-	url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "/api/maps/") {
-			http.Error(w, `{"code":"not_found","field":"key"}`, http.StatusNotFound)
-		} else {
-			fmt.Fprint(w, "<!doctype html>")
-		}
-	}))
-	scripts := startOutageScripts(t, &store{t: t}, "reader", strings.Replace(url, "127.0.0.1", "host.test", 1))
-	scripts.next(t, "resolved")
-	for _, script := range scripts {
-		script.Kill()
-	}
-}
-
-// A dispatcher that may choose a proxy by the host name gets that name, also while the name server is down.
-func TestProxyChoiceWithoutDNS(t *testing.T) {
-	t.Parallel()
-	s := newStore(t, 1, "--map m")
-	s.script(t, node, strings.Replace(s.nodes[0].url, "127.0.0.1", "host.test", 1), "outages", "dispatchers", "node").Finish()
-}
-
 // A detached entry lives only as long as the program extends its lease.
 func TestDetachedEntries(t *testing.T) {
 	t.Parallel()

@@ -27,7 +27,7 @@ func (s *store) rulesScript(t *testing.T, c client, name string) *proctest.Proce
 func TestRules(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
 		names := []string{"lock_waiters", "order_of_waiters", "many_objects", "contended_lock", "slow_link", "full_queues", "many_holders",
-			"late_poll", "canceled_before_poll", "blocked_loop", "failed_probe", "stop_cursor"}
+			"late_poll", "canceled_before_poll", "blocked_loop", "stop_cursor"}
 		if c == python {
 			names = append(names, "shared_lock_object", "shared_blocking_objects", "blocks_in_other_contexts",
 				"rejected_release", "repeated_cancellation", "keyboard_interrupt")

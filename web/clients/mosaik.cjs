@@ -381,7 +381,8 @@ function queryText(query) {
  * @property {Record<string, string>} headers
  * @property {string | undefined} body
  * @property {AbortSignal} signal
- * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
+ * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be
+ *   used or the certificate may go unchecked
  * @property {() => void} [onHandshake] is called when a new TLS connection advances. Only the client for a private CA
  *   calls it, because fetch and its dispatchers do not reveal a handshake in progress.
  *
@@ -397,8 +398,8 @@ const maxRedirects = 20; // as in fetch
 const maxWorkerName = 128; // bytes
 const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
 
-/** Return an environment variable, or "". @param {string} name @returns {string} */
-const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
+/** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
+const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
 
 /** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
 const importBuiltin = async (name) => require("node:" + name);
@@ -466,23 +467,27 @@ function fetchDispatcher() {
 }
 
 /**
- * Report whether a dispatcher is known to connect directly to every host. Any other may choose a proxy by the host's name,
- * as for NO_PROXY. undici has no API for this, so a version with other internals counts as unknown.
+ * Report whether a dispatcher is known to connect directly to every host, and to verify its certificate. Any other may
+ * choose a proxy by the host's name, as for NO_PROXY. undici has no API for this, so a version with other internals counts
+ * as unknown.
  * @param {any} dispatcher
  */
-function connectsDirectly(dispatcher) {
+function acceptsAddress(dispatcher) {
   // undici 8 wraps its dispatcher for callers of the earlier interface.
   const wrapped = dispatcher.constructor?.name === "Dispatcher1Wrapper";
   const agent = wrapped ? /** @type {any} */ (globalThis)[Symbol.for("undici.globalDispatcher.2")] : dispatcher;
   if (agent?.constructor?.name !== "Agent") return false;
   const symbols = Object.getOwnPropertySymbols(agent);
   const field = (/** @type {string} */ name) => agent[symbols.find((s) => s.description === name) ?? ""];
+  const { interceptors, connect } = field("options") ?? {};
+  const verifiesHost = connect?.rejectUnauthorized !== false && !connect?.checkServerIdentity;
   // An Agent can reach a proxy through an interceptor, a factory or a connector.
   return (
     agent.dispatch === Object.getPrototypeOf(agent).dispatch &&
-    !field("options")?.interceptors &&
+    !interceptors &&
     field("factory")?.name === "defaultFactory" &&
-    typeof field("options")?.connect !== "function"
+    typeof connect !== "function" &&
+    verifiesHost
   );
 }
 
@@ -533,7 +538,7 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
       if (!complete) abort?.(signal.reason);
       fail(signal.reason);
     });
-    const address = request.address && connectsDirectly(dispatcher) ? request.address : undefined;
+    const address = request.address && acceptsAddress(dispatcher) ? request.address : undefined;
     const { target, headers } = atAddress(url, { headers: request.headers, address });
     const { origin, pathname, search } = target;
     const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
@@ -982,36 +987,24 @@ class Link {
 
 // ---- javascript/resolver.mjs
 
-// The last addresses of each host, which Node.js uses while the name server is down. Browsers hide name resolution.
+// The last addresses of each HTTPS host, which Node.js uses while the name server is down. Browsers hide name resolution.
 
 
 const slowLookup = 200; // after which requests use the last addresses; less than the hedge delay
 const lookupInterval = 1000; // the minimum time between two lookups of a host
-const maxAboutLength = 1 << 16; // characters
 const maxResolvers = 4096;
 const prefetchIdleTime = 20; // without a new request after a response
 const maxPrefetchDelay = 1000; // after the first request
-
-/**
- * @typedef {{name?: string, askAt?: number}} KnownNetwork The network that a list of servers has named last. While the name
- *   is unknown, askAt is the earliest time at which a read asks for it.
- */
-
-/** A host cannot be resolved, and its last address has not shown that it still belongs to the same network. */
-class UnverifiedAddressError extends Error {
-  status = 0; // of the response to api/about
-}
 
 /**
  * Resolves one host in the background. The HTTP client resolves it again for its connections, because a dispatcher that
  * the program owns accepts no lookup function.
  */
 class Resolver {
-  #root;
+  #enabled;
   #host;
   /** @type {string[]} of the latest lookup that succeeded, because no failure proves that the name is gone; the first is tried next */
   #addresses = [];
-  #confirmedAt = -Infinity; // when a lookup or its server has shown that the first address is still right
   #failed = false; // the latest lookup has failed
   #inProgress = false;
   #started = -Infinity; // of the latest lookup
@@ -1020,14 +1013,18 @@ class Resolver {
   /** @param {string} root the URL of the API */
   constructor(root) {
     const { process, document } = /** @type {any} */ (globalThis);
-    this.#root = root;
-    this.#host = new URL(root).hostname;
-    this.enabled = !document && Boolean(process?.versions?.node) && !/^(\[.*|[\d.]+)$/.test(this.#host);
+    const { hostname, protocol } = new URL(root);
+    const isNode = !document && Boolean(process?.versions?.node);
+    const isAddress = /^(\[.*|[\d.]+)$/.test(hostname);
+    // Another host may have an old address now, so only a server that must prove its name can be reached there.
+    const verifiesHost = protocol === "https:" && environment("NODE_TLS_REJECT_UNAUTHORIZED") !== "0";
+    this.#host = hostname;
+    this.#enabled = isNode && !isAddress && verifiesHost;
   }
 
   /** Start a lookup, unless one is recent or in progress. The promise is never rejected. */
   async refresh() {
-    if (!this.enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
+    if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
     [this.#inProgress, this.#started] = [true, performance.now()];
     let finish = () => {};
     this.#finishedOrSlow = new Promise((resolve) => (finish = resolve));
@@ -1037,9 +1034,7 @@ class Resolver {
       /** @type {{address: string}[]} */
       const found = await util.promisify((dns.default ?? dns).lookup)(this.#host, { all: true });
       [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
-      this.#confirmedAt = performance.now();
     } catch {
-      if (!this.#failed) this.#confirmedAt = -Infinity;
       this.#failed = true;
     }
     this.#inProgress = false;
@@ -1049,74 +1044,22 @@ class Resolver {
 
   /**
    * Send a request to the host, or to one of its last addresses if the name server seems to be down.
-   * @param {HTTPClient} client @param {KnownNetwork} network @param {string} url @param {HTTPRequest} request
+   * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
    */
-  async send(client, network, url, request) {
+  async send(client, url, request) {
     this.refresh();
     // The name server may have recovered since the last failure, and the name may have changed in the meantime.
     if (this.#failed && this.#addresses.length > 0) await this.#finishedOrSlow;
     const down = this.#failed || (this.#inProgress && performance.now() > this.#started + slowLookup);
     const [address] = this.#addresses;
-    if (!down || !address || !network.name) return client(url, request);
+    if (!down || !address) return client(url, request);
     try {
-      // A dispatcher hides its connections, so a confirmation lasts as long as the result of a lookup does.
-      if (performance.now() > this.#confirmedAt + lookupInterval) await this.#verify(client, network, address, request);
       return await client(url, { ...request, address });
     } catch (e) {
       if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
-      this.#confirmedAt = -Infinity;
       throw e;
     }
   }
-
-  /**
-   * Throw unless the server at an address names the known network.
-   * @param {HTTPClient} client @param {KnownNetwork} network @param {string} address
-   * @param {HTTPRequest} request has the token and the signal
-   */
-  async #verify(client, network, address, { headers: { Authorization }, signal }) {
-    let [status, reason] = [0, ""];
-    try {
-      /** @type {Record<string, string>} */
-      const headers = Authorization ? { Authorization } : {};
-      const response = await client(this.#root + "about", { method: "GET", headers, body: undefined, signal, address });
-      status = response.status;
-      const name = await networkOf(response);
-      if (name === network.name) {
-        if (this.#addresses[0] === address) this.#confirmedAt = performance.now();
-        return;
-      }
-      reason = name ? `belongs to the network "${name}"` : `has responded with the status ${status}`;
-    } catch (e) {
-      if (neverSent(e)) throw e;
-      reason = `has not named its network: ${/** @type {any} */ (e)?.message}`;
-    }
-    const message = `${this.#host} cannot be resolved, and its last address ${reason}`;
-    throw Object.assign(new UnverifiedAddressError(message), { status });
-  }
-}
-
-/** Return the network that a response to api/about names. @param {HTTPResponse} response @returns {Promise<unknown>} */
-async function networkOf(response) {
-  const decoder = new TextDecoder();
-  let text = "";
-  for (let part; text.length <= maxAboutLength && (part = await response.read());)
-    text += decoder.decode(part, { stream: true });
-  return response.status === 200 ? JSON.parse(text).network : undefined;
-}
-
-/** @type {Map<string, KnownNetwork>} by the URLs of a client; clients share them, like the resolvers */
-const knownNetworks = new Map();
-
-/** Return the network of a list of servers, in any order. @param {string[]} urls */
-function knownNetwork(urls) {
-  const key = [...urls].sort().join(" ");
-  let network = knownNetworks.get(key);
-  if (!network) {
-    if (knownNetworks.size >= maxResolvers) knownNetworks.clear();
-    knownNetworks.set(key, (network = {}));
-  }
-  return network;
 }
 
 /** @type {Map<string, Resolver>} by the URL of a server; clients share them, because a program may connect for each request */
@@ -1637,7 +1580,7 @@ class Attempts {
     let http, result;
     try {
       const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
-      http = await resolverOf(server.url).send(client, this.#cluster.network, url, {
+      http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
         body: attempt.body,
@@ -1650,9 +1593,7 @@ class Attempts {
       if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
-      const unverified = e instanceof UnverifiedAddressError;
-      if (unverified && e.status === 401) this.#cluster.token.reject(attempt.token);
-      this.#abandon(attempt, !unverified && !neverSent(e));
+      this.#abandon(attempt, !neverSent(e));
       const untrusted = isUntrusted(e) && this.#client === client;
       if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
       return this.#retry(noResponse(server, e));
@@ -1879,8 +1820,7 @@ class Attempts {
   /** Abandon all attempts, and return the exception for the request. */
   #failure() {
     let error = this.#error;
-    const hasResponse = error?.status || error?.cause instanceof UnverifiedAddressError;
-    if (!error || (this.#inFlight.length > 0 && !this.#final && !hasResponse)) {
+    if (!error || (this.#inFlight.length > 0 && !this.#final && !error.status)) {
       error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
       this.#cluster.respondedAt = -Infinity;
     }
@@ -3303,7 +3243,7 @@ class Wait {
 /** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
 
 const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client asks again for a missing feature or for the network's name
+const probeInterval = 60_000; // after which a client asks again for a missing feature
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -3383,8 +3323,6 @@ class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
-    if (cluster.needsNetworkName() && request.method === "GET" && !request.stream)
-      return this.#readAndLearn(request, deadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -3410,36 +3348,11 @@ class Transport {
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
     lag?.skip();
-    cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
-  }
-
-  /**
-   * Send a read, and learn the network's name once a server has responded to it.
-   * @param {APIRequest} request @param {number} deadline
-   */
-  async #readAndLearn(request, deadline) {
-    const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
-      if (isMissing(e)) await this.#learnNetwork(request, deadline);
-      throw e;
-    });
-    await this.#learnNetwork(request, deadline);
-    return response;
-  }
-
-  /**
-   * Probe briefly and rarely, because a reader may be behind a proxy that passes only the paths of collections.
-   * @param {APIRequest} request @param {number} deadline of the read
-   */
-  async #learnNetwork(request, deadline) {
-    if (!this.cluster.needsNetworkName()) return;
-    const now = performance.now();
-    this.cluster.network.askAt = now + probeInterval;
-    await this.#probe(request, Math.min(now + this.withdrawTimeout(), deadline)).catch(() => {});
   }
 
   /**
@@ -6666,7 +6579,12 @@ const positionText = (position) => (position instanceof Date ? position.toISOStr
 // The token of a client, which can change while the client runs.
 
 
-const maxTokenLength = 1 << 16;
+const maxTokenFileBytes = 1 << 20;
+// The grammar of token files is the same as in the server; see docs/reference/security.md.
+const minTokenLength = 16;
+const blanks = String.raw`[\s\x85]*`; // Unicode's white space, and the byte-order marks of joined files
+const commentOrBlank = new RegExp(`^${blanks}(?:#|$)`);
+const tokenLine = new RegExp(String.raw`^${blanks}(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1${blanks}$`);
 
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */
 class Token {
@@ -6679,14 +6597,22 @@ class Token {
   /** @type {Promise<void> | undefined} */
   #reading;
 
-  /** @param {string | (() => string | Promise<string>)} token @param {string} file @param {string} inURL */
+  /**
+   * @param {string | (() => string | Promise<string>) | null | undefined} token @param {string} file
+   * @param {string | undefined} inURL
+   */
   constructor(token, file, inURL) {
     if (token && file) throw invalid("tokenFile", "pass either token or tokenFile, not both");
-    const given = file ? "" : token || inURL;
-    const path = given ? "" : file || environment("MOSAIK_WEB_TOKEN_FILE");
-    if (typeof given === "function") this.#source = async () => checkedToken(await given(), "token", "the result");
+    const [path, value] = [environment("MOSAIK_WEB_TOKEN_FILE"), environment("MOSAIK_WEB_TOKEN")];
+    if (typeof token === "function")
+      this.#source = async () => checkedToken(await token(), "the result of the token function");
+    else if (token !== undefined && token !== null) this.value = checkedToken(token, "the option token");
+    else if (file) this.#source = () => readToken(file);
+    else if (inURL !== undefined) this.value = checkedToken(inURL, "the token in the URL");
+    else if (path === "")
+      throw invalid("tokenFile", "MOSAIK_WEB_TOKEN_FILE is empty; set it to the path of a token file, or unset it");
     else if (path) this.#source = () => readToken(path);
-    else this.value = (given || environment("MOSAIK_WEB_TOKEN")).trim();
+    else if (value !== undefined) this.value = checkedToken(value, "MOSAIK_WEB_TOKEN");
     this.#stale = this.#source !== undefined;
   }
 
@@ -6726,21 +6652,44 @@ function tokenExpiry(token) {
   }
 }
 
-/** @param {string} path */
+/**
+ * Return the first token of a token file. Errors omit the text of a line, because it may be a secret.
+ * @param {string} path
+ */
 async function readToken(path) {
   const fs = await importBuiltin("fs/promises");
   const data = await fs.readFile(path).catch((/** @type {Error} */ e) => {
     throw invalid("tokenFile", `cannot read the token file: ${e.message}`);
   });
+  const prefix = `cannot use the token file ${path}`;
+  if (data.length > maxTokenFileBytes) throw invalid("tokenFile", `${prefix}: it exceeds ${maxTokenFileBytes} bytes`);
   const encoding = data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8";
-  return checkedToken(new TextDecoder(encoding).decode(data), "tokenFile", path);
+  const lines = new TextDecoder(encoding).decode(data).split(/\r\n?|\n/);
+  const bad = lines.findIndex((line) => !tokenIn(line) && !commentOrBlank.test(line));
+  if (bad >= 0) {
+    const rule = `a token has at least ${minTokenLength} letters, digits and -._~+/, like the output of "openssl rand -hex 32"`;
+    throw invalid("tokenFile", `${prefix}: line ${bad + 1} is not a token or a # comment; ${rule}`);
+  }
+  const token = lines.map(tokenIn).find(Boolean);
+  if (!token) throw invalid("tokenFile", `${prefix}: it has no token`);
+  return token;
 }
 
-/** @param {unknown} text @param {string} field @param {string} origin */
-function checkedToken(text, field, origin) {
-  const token = typeof text === "string" ? text.trim() : "";
-  if (token && token.length <= maxTokenLength && !/[\x00-\x1f\x7f\ufffd]/.test(token)) return token;
-  throw invalid(field, `${field}: ${origin} must be a single line of text with only the token`);
+/** Return the token of a line, or "" if the line is not a token. @param {string} line */
+function tokenIn(line) {
+  const token = tokenLine.exec(line)?.[2] ?? "";
+  const isAssignment = token.endsWith("=") && !(/[a-z]/.test(token) && /[A-Z]/.test(token)); // Padded Base64 has both cases.
+  return token.length >= minTokenLength && !isAssignment ? token : "";
+}
+
+/** @param {unknown} text @param {string} origin */
+function checkedToken(text, origin) {
+  if (typeof text !== "string") throw invalid("token", `${origin} must be a string, not ${typeof text}`);
+  const token = text.trim();
+  if (!token) throw invalid("token", `${origin} is empty; provide a token, or omit it if the server needs none`);
+  if (/[\x00-\x1f\x7f]/.test(token))
+    throw invalid("token", `${origin} must be a single line of text with only the token`);
+  return token;
 }
 
 
@@ -6759,8 +6708,10 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
 /**
  * @typedef {object} ConnectOptions
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
- *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
- * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
+ *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN;
+ *   an empty token is an error, whatever its source
+ * @property {string} [tokenFile] for Node.js: a file whose first token is used; it is read again after a server has
+ *   rejected that token
  * @property {number} [timeout] limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
  *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
@@ -6779,7 +6730,6 @@ class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
-  #hasNames;
   #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
@@ -6790,13 +6740,15 @@ class Cluster {
   /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
   constructor(
     address,
-    { token = "", tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE"), ...unknown },
+    { token, tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE") ?? "", ...unknown },
   ) {
     warnUnknownOptions("connect", unknown);
     const origin = /^https?:/.test("") ? new URL(".", "").href : "";
-    const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
+    const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL") ?? "", "http://127.0.0.1:7070"].map(
+      splitURLs,
+    );
     const urls = choices.find((choice) => choice.length > 0) ?? [];
-    this.token = new Token(token, tokenFile, urls.map((url) => url.searchParams.get("token")).find(Boolean) ?? "");
+    this.token = new Token(token, tokenFile, urls.flatMap((url) => url.searchParams.getAll("token"))[0]);
     this.timeout = timeout ?? 30_000;
     this.defaultTimeout = timeout === undefined; // the program has not chosen the timeout, so transfers extend it
     this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
@@ -6807,10 +6759,7 @@ class Cluster {
       balanced: false,
       fullUntil: 0,
     }));
-    const roots = this.servers.map((server) => server.url);
-    this.limits = limitsOf(roots);
-    this.network = knownNetwork(roots);
-    this.#hasNames = roots.some((root) => resolverOf(root).enabled);
+    this.limits = limitsOf(this.servers.map((server) => server.url));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -6829,11 +6778,6 @@ class Cluster {
     if (inDoubt && ++this.#otherResponses < moveAfter) return;
     this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
-  }
-
-  /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
-  needsNetworkName() {
-    return this.#hasNames && !this.network.name && performance.now() >= (this.network.askAt ?? 0);
   }
 
   /** Report whether the current server has just shown that it is alive. */

@@ -222,7 +222,8 @@ export type HTTPRequest = {
     body: string | undefined;
     signal: AbortSignal;
     /**
-     * an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
+     * an IP address to connect to instead of resolving the URL's host, unless a proxy may be
+     * used or the certificate may go unchecked
      */
     address?: string | undefined;
     /**
@@ -248,14 +249,6 @@ export type RetrySlot = {
     name: string;
     sequence: number;
     age: () => number;
-};
-/**
- * The network that a list of servers has named last. While the name
- *   is unknown, askAt is the earliest time at which a read asks for it.
- */
-export type KnownNetwork = {
-    name?: string;
-    askAt?: number;
 };
 /**
  * How a request is kept from taking effect twice.
@@ -741,11 +734,13 @@ export type HeldCursor<T = any> = {
 export type ConnectOptions = {
     /**
      * a function is called again after a server has rejected
-     * its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
+     * its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN;
+     * an empty token is an error, whatever its source
      */
     token?: string | (() => string | Promise<string>) | undefined;
     /**
-     * for Node.js: a file with the token, which is read again after a server has rejected it
+     * for Node.js: a file whose first token is used; it is read again after a server has
+     * rejected that token
      */
     tokenFile?: string | undefined;
     /**
@@ -1846,8 +1841,10 @@ declare class Link {
 /**
  * @typedef {object} ConnectOptions
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
- *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
- * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
+ *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN;
+ *   an empty token is an error, whatever its source
+ * @property {string} [tokenFile] for Node.js: a file whose first token is used; it is read again after a server has
+ *   rejected that token
  * @property {number} [timeout] limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
  *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
@@ -1873,7 +1870,6 @@ declare class Cluster {
     /** @type {Server[]} */
     servers: Server[];
     limits: Limits;
-    network: KnownNetwork;
     current: number;
     respondedAt: number;
     legacy: boolean;
@@ -1884,8 +1880,6 @@ declare class Cluster {
     reached: ReachedCollections;
     /** Make later requests start at a server that has responded. @param {Server} server */
     prefer(server: Server): void;
-    /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
-    needsNetworkName(): boolean;
     /** Report whether the current server has just shown that it is alive. */
     hasFreshResponse(): boolean;
     /** Return the index of the first server, from the current one on, that was not full recently. */
@@ -1976,8 +1970,11 @@ declare class Prefetch {
 }
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */
 declare class Token {
-    /** @param {string | (() => string | Promise<string>)} token @param {string} file @param {string} inURL */
-    constructor(token: string | (() => string | Promise<string>), file: string, inURL: string);
+    /**
+     * @param {string | (() => string | Promise<string>) | null | undefined} token @param {string} file
+     * @param {string | undefined} inURL
+     */
+    constructor(token: string | (() => string | Promise<string>) | null | undefined, file: string, inURL: string | undefined);
     value: string;
     accepted: boolean;
     /** Record that a server has rejected a value, and return whether the token can change. @param {string} value */

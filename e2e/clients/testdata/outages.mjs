@@ -1,8 +1,6 @@
 // The scenarios of outages_linux_test.go and availability_linux_test.go.
 import assert from "node:assert/strict";
 import resolver from "node:dns";
-import net from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
 import { equal, fails, input, waitUntil } from "./support.mjs";
 
@@ -34,92 +32,6 @@ async function follow() {
     if (ready) console.log(key ? `${kind} ${key}` : kind);
     if (ready && scenario === "follow-slow") await new Promise((resolve) => setTimeout(resolve, 20));
   }
-}
-
-/** Resolve all names to loopback while the state is "up". Other states are "silent" and the error codes of a lookup. */
-function mockNameServer() {
-  const { lookup } = resolver;
-  const server = { state: "up", failures: 0 };
-  resolver.lookup = (_, options, done) => {
-    const code = server.state;
-    if (code === "up") return lookup("127.0.0.1", options, done);
-    if (code === "silent") return;
-    server.failures++;
-    setImmediate(done, Object.assign(new Error("getaddrinfo " + code), { code, syscall: "getaddrinfo" }));
-  };
-  return server;
-}
-
-/** Make the name server fail, and read until the client has noticed. @param {ReturnType<typeof mockNameServer>} server */
-async function startOutage(server) {
-  server.state = "EAI_AGAIN";
-  await waitUntil(() => m.get(name).then(() => server.failures > 0));
-}
-
-async function dns() {
-  const server = mockNameServer();
-  equal(await m.add(name), 1);
-  console.log("resolved");
-  await input();
-  server.state = scenario === "dns-silent" ? "silent" : scenario === "dns-noname" ? "ENOTFOUND" : "EAI_AGAIN";
-  equal(await m.add(name), 2);
-  server.state = "silent";
-  await sleep(1100); // The next request starts a new lookup.
-  equal(await m.add(name), 3);
-  process.exit(); // Connections are still waiting for the silent name server.
-}
-
-/** A client that has only read knows its network too. */
-async function reader() {
-  const server = mockNameServer();
-  equal(await m.get(name), undefined);
-  console.log("resolved");
-  await input();
-  server.state = "ENOTFOUND";
-  equal(await m.get(name), undefined);
-}
-
-async function deleted() {
-  const server = mockNameServer();
-  equal(await m.add(name), 1);
-  if (scenario === "deleted-outage") await startOutage(server);
-  console.log("written");
-  await input();
-  server.state = "ENOTFOUND";
-  await sleep(1100); // The client uses the result of a lookup for one second.
-  await fails("unavailable", "none", "", () => connect(urls, { timeout: 2000 }).map("m").add(name));
-  server.state = "EAI_AGAIN";
-  await fails("unavailable", "none", "", () => connect(urls, { timeout: 2000 }).map("m").add(name));
-}
-
-async function dispatchers() {
-  const server = mockNameServer();
-  equal(await m.add(name), 1);
-  await startOutage(server);
-
-  const [globals, key] = [/** @type {any} */ (globalThis), Symbol.for("undici.globalDispatcher.1")];
-  const Agent = globals[key].constructor;
-  const { hostname, port } = new URL(urls[0]);
-  const hosts = new Set();
-  /** @param {{hostname: string}} target @param {(error: null, socket: net.Socket) => void} done */
-  const tunnel = (target, done) => {
-    hosts.add(target.hostname);
-    const socket = net.connect(Number(port), "127.0.0.1", () => done(null, socket));
-  };
-  const newDispatch = () => Agent.prototype.dispatch.bind(new Agent({ connect: tunnel }));
-  const intercepted = newDispatch();
-  for (const [kind, dispatcher] of Object.entries({
-    "other class": { dispatch: newDispatch() }, // such as EnvHttpProxyAgent
-    connector: new Agent({ connect: tunnel }),
-    factory: new Agent({ factory: () => new Agent({ connect: tunnel }) }),
-    interceptor: new Proxy(new Agent(), { get: (agent, key) => (key === "dispatch" ? intercepted : agent[key]) }),
-  })) {
-    hosts.clear();
-    globals[key] = dispatcher;
-    equal(await m.get(name), 1);
-    equal([kind, ...hosts], [kind, hostname]);
-  }
-  process.exit(); // The sockets of the tunnels are still open.
 }
 
 async function exit() {
@@ -154,4 +66,4 @@ async function detached() {
   await fails("aborted", "none", "", () => m.releaseLease(token));
 }
 
-await { disk, follow, dns, reader, deleted, dispatchers, exit, detached }[scenario.split("-")[0]]();
+await { disk, follow, exit, detached }[scenario.split("-")[0]]();

@@ -9,13 +9,13 @@ test("reads a token file and a value, also with fake timers", async () => {
     response.end(JSON.stringify([request.headers.authorization])),
   );
   await once(server.listen(0, "127.0.0.1"), "listening");
-  fs.writeFileSync("token", "example");
+  fs.writeFileSync("token", "the-token-of-this-test");
   const map = connect(`http://127.0.0.1:${server.address().port}`, { tokenFile: "token" }).map("m");
   try {
-    expect(await map.get("k")).toStrictEqual(["Bearer example"]);
+    expect(await map.get("k")).toStrictEqual(["Bearer the-token-of-this-test"]);
     await expect(map.put("k", NaN)).rejects.toBeInstanceOf(MosaikError);
     jest.useFakeTimers();
-    expect(await map.get("k")).toStrictEqual(["Bearer example"]);
+    expect(await map.get("k")).toStrictEqual(["Bearer the-token-of-this-test"]);
   } finally {
     jest.useRealTimers();
     server.close();

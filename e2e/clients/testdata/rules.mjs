@@ -1,6 +1,5 @@
 // The cases of rules_linux_test.go: rules.mjs CASE. Leases last an hour, so a lock that was not released stays held.
 import assert from "node:assert/strict";
-import dns from "node:dns";
 import { closeSync, openSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
@@ -238,34 +237,6 @@ const cases = {
     globalThis.fetch = original;
     await Promise.all(times(100, (key) => keyLock(key, nothing, { wait: 0 })));
     equal((await queue.stats()).taken, 0);
-  },
-
-  // A reader whose request for the network's name has failed asks again later.
-  async failed_probe() {
-    await create(["map"]);
-    const [original, now] = [fetch, performance.now.bind(performance)];
-    // A lookup that spans a step of the clock counts as an outage of DNS, in which the client also requests api/about.
-    const [address, family] = ["127.0.0.1", 4];
-    dns.lookup = (_, { all }, done) => process.nextTick(done, null, all ? [{ address, family }] : address, family);
-    let [probes, inFlight] = [0, 0];
-    globalThis.fetch = (url, options) => {
-      if (!String(url).endsWith("/about")) return original(url, options);
-      const isHedge = inFlight > 0;
-      if (!isHedge && probes++ === 0) return Response.json({}, { status: 403 });
-      inFlight++;
-      return original(url, options).finally(() => inFlight--);
-    };
-    const map = connect(process.env.MOSAIK_WEB_URL.replace("127.0.0.1", "localhost")).map(name + "-map");
-    for (const [elapsed, want] of [
-      [0, 1],
-      [1000, 1],
-      [70_000, 2],
-      [140_000, 2],
-    ]) {
-      performance.now = () => now() + elapsed;
-      await map.get("k");
-      equal(probes, want);
-    }
   },
 
   // A stopped cursor commits the batch that its handler finishes.

@@ -390,19 +390,6 @@ async def rejected_release() -> None:
     assert 1 <= turns.call_count <= 3, turns.call_count
 
 
-def failed_probe() -> None:
-    """A reader whose request for the network's name has failed asks again later."""
-    blocking.create_collection("map", name + "-map")
-    values = mosaik.connect(os.environ["MOSAIK_WEB_URL"].replace("127.0.0.1", "localhost")).map(name + "-map")
-    transport, now = values._core._transport, time.monotonic
-    results = [mosaik.Error("permission_denied", "rejected by a proxy"), mock.DEFAULT]
-    with mock.patch.object(transport, "_probe", mock.AsyncMock(wraps=transport._probe, side_effect=results)) as probe:
-        for elapsed, want in [(0, 1), (1, 1), (70, 2), (140, 2)]:
-            with mock.patch("time.monotonic", lambda elapsed=elapsed: now() + elapsed):
-                values.get("k")
-            equal(probe.call_count, want)
-
-
 async def repeated_cancellation() -> None:
     """A task is canceled at every await, as anyio does. It leaves no lock, cursor or job behind."""
     await create("keyedlock", "queue", "log")

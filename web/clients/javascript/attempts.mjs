@@ -12,7 +12,7 @@ import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError, withUnknownEf
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
 import { connectionReplaced, connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
-import { resolverOf, UnverifiedAddressError } from "./resolver.mjs";
+import { resolverOf } from "./resolver.mjs";
 import { onAbort } from "./signals.mjs";
 import { Backoff, lagCheckInterval, LagMeter, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Admission, Lane } from "./admission.mjs" */
@@ -477,7 +477,7 @@ export class Attempts {
     let http, result;
     try {
       const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
-      http = await resolverOf(server.url).send(client, this.#cluster.network, url, {
+      http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
         body: attempt.body,
@@ -490,9 +490,7 @@ export class Attempts {
       if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
-      const unverified = e instanceof UnverifiedAddressError;
-      if (unverified && e.status === 401) this.#cluster.token.reject(attempt.token);
-      this.#abandon(attempt, !unverified && !neverSent(e));
+      this.#abandon(attempt, !neverSent(e));
       const untrusted = isUntrusted(e) && this.#client === client;
       if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
       return this.#retry(noResponse(server, e));
@@ -719,8 +717,7 @@ export class Attempts {
   /** Abandon all attempts, and return the exception for the request. */
   #failure() {
     let error = this.#error;
-    const hasResponse = error?.status || error?.cause instanceof UnverifiedAddressError;
-    if (!error || (this.#inFlight.length > 0 && !this.#final && !hasResponse)) {
+    if (!error || (this.#inFlight.length > 0 && !this.#final && !error.status)) {
       error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
       this.#cluster.respondedAt = -Infinity;
     }

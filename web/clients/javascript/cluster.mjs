@@ -5,7 +5,7 @@ import { invalid, warnUnknownOptions } from "./errors.mjs";
 import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
-import { knownNetwork, Prefetch, resolverOf } from "./resolver.mjs";
+import { Prefetch } from "./resolver.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -19,8 +19,10 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
 /**
  * @typedef {object} ConnectOptions
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
- *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
- * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
+ *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN;
+ *   an empty token is an error, whatever its source
+ * @property {string} [tokenFile] for Node.js: a file whose first token is used; it is read again after a server has
+ *   rejected that token
  * @property {number} [timeout] limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
  *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
@@ -39,7 +41,6 @@ export class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
-  #hasNames;
   #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
@@ -50,13 +51,15 @@ export class Cluster {
   /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
   constructor(
     address,
-    { token = "", tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE"), ...unknown },
+    { token, tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE") ?? "", ...unknown },
   ) {
     warnUnknownOptions("connect", unknown);
     const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
-    const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
+    const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL") ?? "", "http://127.0.0.1:7070"].map(
+      splitURLs,
+    );
     const urls = choices.find((choice) => choice.length > 0) ?? [];
-    this.token = new Token(token, tokenFile, urls.map((url) => url.searchParams.get("token")).find(Boolean) ?? "");
+    this.token = new Token(token, tokenFile, urls.flatMap((url) => url.searchParams.getAll("token"))[0]);
     this.timeout = timeout ?? 30_000;
     this.defaultTimeout = timeout === undefined; // the program has not chosen the timeout, so transfers extend it
     this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
@@ -67,10 +70,7 @@ export class Cluster {
       balanced: false,
       fullUntil: 0,
     }));
-    const roots = this.servers.map((server) => server.url);
-    this.limits = limitsOf(roots);
-    this.network = knownNetwork(roots);
-    this.#hasNames = roots.some((root) => resolverOf(root).enabled);
+    this.limits = limitsOf(this.servers.map((server) => server.url));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -89,11 +89,6 @@ export class Cluster {
     if (inDoubt && ++this.#otherResponses < moveAfter) return;
     this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
-  }
-
-  /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
-  needsNetworkName() {
-    return this.#hasNames && !this.network.name && performance.now() >= (this.network.askAt ?? 0);
   }
 
   /** Report whether the current server has just shown that it is alive. */

@@ -3,7 +3,12 @@
 import { invalid } from "./errors.mjs";
 import { environment, importBuiltin } from "./platform.mjs";
 
-const maxTokenLength = 1 << 16;
+const maxTokenFileBytes = 1 << 20;
+// The grammar of token files is the same as in the server; see docs/reference/security.md.
+const minTokenLength = 16;
+const blanks = String.raw`[\s\x85]*`; // Unicode's white space, and the byte-order marks of joined files
+const commentOrBlank = new RegExp(`^${blanks}(?:#|$)`);
+const tokenLine = new RegExp(String.raw`^${blanks}(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1${blanks}$`);
 
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */
 export class Token {
@@ -16,14 +21,22 @@ export class Token {
   /** @type {Promise<void> | undefined} */
   #reading;
 
-  /** @param {string | (() => string | Promise<string>)} token @param {string} file @param {string} inURL */
+  /**
+   * @param {string | (() => string | Promise<string>) | null | undefined} token @param {string} file
+   * @param {string | undefined} inURL
+   */
   constructor(token, file, inURL) {
     if (token && file) throw invalid("tokenFile", "pass either token or tokenFile, not both");
-    const given = file ? "" : token || inURL;
-    const path = given ? "" : file || environment("MOSAIK_WEB_TOKEN_FILE");
-    if (typeof given === "function") this.#source = async () => checkedToken(await given(), "token", "the result");
+    const [path, value] = [environment("MOSAIK_WEB_TOKEN_FILE"), environment("MOSAIK_WEB_TOKEN")];
+    if (typeof token === "function")
+      this.#source = async () => checkedToken(await token(), "the result of the token function");
+    else if (token !== undefined && token !== null) this.value = checkedToken(token, "the option token");
+    else if (file) this.#source = () => readToken(file);
+    else if (inURL !== undefined) this.value = checkedToken(inURL, "the token in the URL");
+    else if (path === "")
+      throw invalid("tokenFile", "MOSAIK_WEB_TOKEN_FILE is empty; set it to the path of a token file, or unset it");
     else if (path) this.#source = () => readToken(path);
-    else this.value = (given || environment("MOSAIK_WEB_TOKEN")).trim();
+    else if (value !== undefined) this.value = checkedToken(value, "MOSAIK_WEB_TOKEN");
     this.#stale = this.#source !== undefined;
   }
 
@@ -63,19 +76,42 @@ function tokenExpiry(token) {
   }
 }
 
-/** @param {string} path */
+/**
+ * Return the first token of a token file. Errors omit the text of a line, because it may be a secret.
+ * @param {string} path
+ */
 async function readToken(path) {
   const fs = await importBuiltin("fs/promises");
   const data = await fs.readFile(path).catch((/** @type {Error} */ e) => {
     throw invalid("tokenFile", `cannot read the token file: ${e.message}`);
   });
+  const prefix = `cannot use the token file ${path}`;
+  if (data.length > maxTokenFileBytes) throw invalid("tokenFile", `${prefix}: it exceeds ${maxTokenFileBytes} bytes`);
   const encoding = data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8";
-  return checkedToken(new TextDecoder(encoding).decode(data), "tokenFile", path);
+  const lines = new TextDecoder(encoding).decode(data).split(/\r\n?|\n/);
+  const bad = lines.findIndex((line) => !tokenIn(line) && !commentOrBlank.test(line));
+  if (bad >= 0) {
+    const rule = `a token has at least ${minTokenLength} letters, digits and -._~+/, like the output of "openssl rand -hex 32"`;
+    throw invalid("tokenFile", `${prefix}: line ${bad + 1} is not a token or a # comment; ${rule}`);
+  }
+  const token = lines.map(tokenIn).find(Boolean);
+  if (!token) throw invalid("tokenFile", `${prefix}: it has no token`);
+  return token;
 }
 
-/** @param {unknown} text @param {string} field @param {string} origin */
-function checkedToken(text, field, origin) {
-  const token = typeof text === "string" ? text.trim() : "";
-  if (token && token.length <= maxTokenLength && !/[\x00-\x1f\x7f\ufffd]/.test(token)) return token;
-  throw invalid(field, `${field}: ${origin} must be a single line of text with only the token`);
+/** Return the token of a line, or "" if the line is not a token. @param {string} line */
+function tokenIn(line) {
+  const token = tokenLine.exec(line)?.[2] ?? "";
+  const isAssignment = token.endsWith("=") && !(/[a-z]/.test(token) && /[A-Z]/.test(token)); // Padded Base64 has both cases.
+  return token.length >= minTokenLength && !isAssignment ? token : "";
+}
+
+/** @param {unknown} text @param {string} origin */
+function checkedToken(text, origin) {
+  if (typeof text !== "string") throw invalid("token", `${origin} must be a string, not ${typeof text}`);
+  const token = text.trim();
+  if (!token) throw invalid("token", `${origin} is empty; provide a token, or omit it if the server needs none`);
+  if (/[\x00-\x1f\x7f]/.test(token))
+    throw invalid("token", `${origin} must be a single line of text with only the token`);
+  return token;
 }

@@ -6,7 +6,8 @@
  * @property {Record<string, string>} headers
  * @property {string | undefined} body
  * @property {AbortSignal} signal
- * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
+ * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be
+ *   used or the certificate may go unchecked
  * @property {() => void} [onHandshake] is called when a new TLS connection advances. Only the client for a private CA
  *   calls it, because fetch and its dispatchers do not reveal a handshake in progress.
  *
@@ -22,8 +23,8 @@ const maxRedirects = 20; // as in fetch
 const maxWorkerName = 128; // bytes
 const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
 
-/** Return an environment variable, or "". @param {string} name @returns {string} */
-export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
+/** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
+export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
 
 /** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
 export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
@@ -91,23 +92,27 @@ function fetchDispatcher() {
 }
 
 /**
- * Report whether a dispatcher is known to connect directly to every host. Any other may choose a proxy by the host's name,
- * as for NO_PROXY. undici has no API for this, so a version with other internals counts as unknown.
+ * Report whether a dispatcher is known to connect directly to every host, and to verify its certificate. Any other may
+ * choose a proxy by the host's name, as for NO_PROXY. undici has no API for this, so a version with other internals counts
+ * as unknown.
  * @param {any} dispatcher
  */
-function connectsDirectly(dispatcher) {
+function acceptsAddress(dispatcher) {
   // undici 8 wraps its dispatcher for callers of the earlier interface.
   const wrapped = dispatcher.constructor?.name === "Dispatcher1Wrapper";
   const agent = wrapped ? /** @type {any} */ (globalThis)[Symbol.for("undici.globalDispatcher.2")] : dispatcher;
   if (agent?.constructor?.name !== "Agent") return false;
   const symbols = Object.getOwnPropertySymbols(agent);
   const field = (/** @type {string} */ name) => agent[symbols.find((s) => s.description === name) ?? ""];
+  const { interceptors, connect } = field("options") ?? {};
+  const verifiesHost = connect?.rejectUnauthorized !== false && !connect?.checkServerIdentity;
   // An Agent can reach a proxy through an interceptor, a factory or a connector.
   return (
     agent.dispatch === Object.getPrototypeOf(agent).dispatch &&
-    !field("options")?.interceptors &&
+    !interceptors &&
     field("factory")?.name === "defaultFactory" &&
-    typeof field("options")?.connect !== "function"
+    typeof connect !== "function" &&
+    verifiesHost
   );
 }
 
@@ -158,7 +163,7 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
       if (!complete) abort?.(signal.reason);
       fail(signal.reason);
     });
-    const address = request.address && connectsDirectly(dispatcher) ? request.address : undefined;
+    const address = request.address && acceptsAddress(dispatcher) ? request.address : undefined;
     const { target, headers } = atAddress(url, { headers: request.headers, address });
     const { origin, pathname, search } = target;
     const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };

@@ -3,7 +3,7 @@
 import { Admission } from "./admission.mjs";
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { encoded, queryText } from "./encoding.mjs";
-import { hasCode, invalid, isMissing, isTemporary, MosaikError } from "./errors.mjs";
+import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
@@ -18,7 +18,7 @@ import { Wait } from "./waits.mjs";
 /** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client asks again for a missing feature or for the network's name
+const probeInterval = 60_000; // after which a client asks again for a missing feature
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -98,8 +98,6 @@ export class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
-    if (cluster.needsNetworkName() && request.method === "GET" && !request.stream)
-      return this.#readAndLearn(request, deadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -125,36 +123,11 @@ export class Transport {
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
     lag?.skip();
-    cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
-  }
-
-  /**
-   * Send a read, and learn the network's name once a server has responded to it.
-   * @param {APIRequest} request @param {number} deadline
-   */
-  async #readAndLearn(request, deadline) {
-    const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
-      if (isMissing(e)) await this.#learnNetwork(request, deadline);
-      throw e;
-    });
-    await this.#learnNetwork(request, deadline);
-    return response;
-  }
-
-  /**
-   * Probe briefly and rarely, because a reader may be behind a proxy that passes only the paths of collections.
-   * @param {APIRequest} request @param {number} deadline of the read
-   */
-  async #learnNetwork(request, deadline) {
-    if (!this.cluster.needsNetworkName()) return;
-    const now = performance.now();
-    this.cluster.network.askAt = now + probeInterval;
-    await this.#probe(request, Math.min(now + this.withdrawTimeout(), deadline)).catch(() => {});
   }
 
   /**

@@ -24,7 +24,7 @@ from ._admission import Admission, Lane
 from ._cluster import Cluster
 from ._encoding import decoded, duration_string, query_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
-from ._http import Exchange, Server, UnverifiedAddressError
+from ._http import Exchange, Server
 from ._keys import WriteKey
 from ._limits import Permit, hedge_permit
 from ._link import MIN_RATE, SMALL_BODY
@@ -534,8 +534,6 @@ class Attempts:
                 return None
         except OSError as e:
             self._abandon(attempt)
-            if isinstance(e, UnverifiedAddressError) and e.status == 401 and self._cluster.token.reject(attempt.token):
-                self._rejected_token = attempt.token
             if isinstance(e, ssl.SSLCertVerificationError) and not self._trust_has_changed(attempt):
                 self._untrusted |= {exchange.server}
                 self._final = self._final or len(self._untrusted) == len(self._cluster.servers)
@@ -717,8 +715,7 @@ class Attempts:
     def _failure(self) -> Exception:
         """Abandon all attempts, and return the exception for the request."""
         error = self._error
-        has_response = error and (error.status or isinstance(error.__cause__, UnverifiedAddressError))
-        if error is None or (self._in_flight and not self._final and not has_response):
+        if error is None or (self._in_flight and not self._final and not error.status):
             server = self._in_flight[0].exchange.server if self._in_flight else self._cluster.servers[self._index]
             error = _no_response(server, TimeoutError("timed out"))
             self._cluster.responded_at = 0

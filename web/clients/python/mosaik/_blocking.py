@@ -25,7 +25,7 @@ from ._signals import stop_on_signals
 
 def connect(
     url: str | Iterable[str] = "",
-    token: str | TokenFunction = "",
+    token: str | TokenFunction | None = None,
     timeout: float | None = None,
     *,
     ca_file: str | os.PathLike[str] = "",
@@ -38,9 +38,9 @@ def connect(
     separated by commas. The client starts with the first, and stays with the server that responded last. url defaults
     to $MOSAIK_WEB_URL and then to http://127.0.0.1:7070.
 
-    token is a string or a function that returns one, and token_file is a file that contains one. The function is called
-    and the file is read again after a server has rejected the token. The defaults are $MOSAIK_WEB_TOKEN_FILE and then
-    $MOSAIK_WEB_TOKEN.
+    token is a string or a function that returns one, and token_file is a file whose first token is used. The function
+    is called and the file is read again after a server has rejected the token. The defaults are $MOSAIK_WEB_TOKEN_FILE
+    and then $MOSAIK_WEB_TOKEN. An empty token raises ValueError, whatever its source.
 
     timeout limits each request, including its retries. The default is 30 seconds, and is extended while a large
     request or response is being transferred.
@@ -58,7 +58,7 @@ class Network:
     def __init__(
         self,
         url: str | Iterable[str],
-        token: str | TokenFunction = "",
+        token: str | TokenFunction | None = None,
         timeout: float | None = None,
         *,
         ca_file: str | os.PathLike[str] = "",

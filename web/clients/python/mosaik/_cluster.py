@@ -14,7 +14,6 @@ from ._encoding import path_target
 from ._http import MAX_IDLE_CONNECTIONS, Exchange, Server
 from ._limits import Limits, shared_limits
 from ._link import Link
-from ._resolver import is_host_name, known_network
 from ._runtime import Runtime
 
 _DEFAULT_TIMEOUT = 30.0  # seconds
@@ -57,7 +56,7 @@ class Cluster:
         self,
         runtime: Runtime,
         url: str | Iterable[str],
-        token: str | TokenFunction,
+        token: str | TokenFunction | None,
         timeout: float | None,
         ca_file: str | os.PathLike[str],
         tls: ssl.SSLContext | None,
@@ -67,7 +66,7 @@ class Cluster:
         self.runtime, self.servers = runtime, [Server(u) for u in urls]
         self.timeout = _DEFAULT_TIMEOUT if timeout is None else timeout
         self.default_timeout = timeout is None  # the program has not chosen the timeout, so transfers extend it
-        self.token = Token(token, token_file, [server.token for server in self.servers])
+        self.token = Token(token, token_file, next((t for server in self.servers for t in server.tokens), None))
         self.trust = Trust(ca_file, tls) if any(server.secure for server in self.servers) else None
         self.current = 0  # index of the server that responded last; requests start there
         self.responded_at = 0.0  # time of that response
@@ -82,15 +81,7 @@ class Cluster:
         self._other_responses = 0  # since the latest response of the current server
         self._resolved = False  # the first lookups of all hosts have started
         self._urls = tuple(sorted(server.url for server in self.servers))
-        self.network = known_network(self._urls)
-        self._has_names = any(is_host_name(server.host) for server in self.servers)
-        for server in self.servers:
-            server.network = self.network
         self.servers[0].limit_idle(MAX_CALLS)
-
-    def needs_network_name(self) -> bool:
-        """Report whether the client has yet to learn the name with which it verifies addresses while DNS fails."""
-        return self._has_names and not self.network.name and time.monotonic() >= self.network.ask_at
 
     def limits(self) -> Limits:
         return shared_limits(self._urls)
@@ -137,12 +128,13 @@ class Cluster:
             self._resolved = True
             for other in self.servers:
                 if other is not server:
-                    other.resolver.lookup()
-        authorization = {"Authorization": "Bearer " + self.token.value} if self.token.value else {}
-        request = server.format_request(
-            method, target, {**authorization, **headers} if authorization else headers, body
-        )
-        return Exchange(server, request, self.trust.context if self.trust and server.secure else None, authorization)
+                    other.resolver.prefetch(self._tls(other))
+        if self.token.value:
+            headers = {"Authorization": "Bearer " + self.token.value, **headers}
+        return Exchange(server, server.format_request(method, target, headers, body), self._tls(server))
+
+    def _tls(self, server: Server) -> ssl.SSLContext | None:
+        return self.trust.context if self.trust and server.secure else None
 
     def close(self) -> None:
         for server in self.servers:

@@ -11,7 +11,7 @@ import pathlib
 import re
 import ssl
 import time
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable
 from typing import Callable, Union
 
 from ._errors import logger
@@ -20,7 +20,12 @@ from ._runtime import cancelable
 
 TokenFunction = Callable[[], Union[str, Awaitable[str]]]
 
-_MAX_TOKEN_BYTES = 1 << 16
+_MAX_TOKEN_FILE_BYTES = 1 << 20
+# The grammar of token files is the same as in the server; see docs/reference/security.md.
+_MIN_TOKEN_LENGTH = 16
+_BLANKS = r"(?:[^\S\x1c-\x1f]|\ufeff)*"  # Unicode's white space, and the byte-order marks of joined files
+_COMMENT_OR_BLANK = re.compile(_BLANKS + "(?:#.*)?")
+_TOKEN_LINE = re.compile(_BLANKS + r"""(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1""" + _BLANKS)
 
 
 class Token:
@@ -29,7 +34,7 @@ class Token:
     There is no lock, because a fork could copy it in the locked state. Concurrent requests can only cost an extra read.
     """
 
-    def __init__(self, token: str | TokenFunction, file: str | os.PathLike[str], in_urls: Iterable[str]) -> None:
+    def __init__(self, token: str | TokenFunction | None, file: str | os.PathLike[str], in_url: str | None) -> None:
         if token and file:
             raise ValueError("pass either token or token_file, not both")
         self.value = ""
@@ -37,13 +42,21 @@ class Token:
         self._source = token if callable(token) else None
         self._stale = self._source is not None
         self._read_at = time.time()
-        if not callable(token):
-            given = "" if file else token or next(filter(None, in_urls), "")
-            path = "" if given else os.fspath(file) or os.environ.get("MOSAIK_WEB_TOKEN_FILE", "")
-            if path:
-                self._source, self.value = (lambda: _read_token(path)), _read_token(path)
-            else:
-                self.value = (given or os.environ.get("MOSAIK_WEB_TOKEN", "")).strip()
+        if token is not None:
+            self.value = "" if callable(token) else _checked_token(token, "the argument token")
+        elif file:
+            self._use_file(os.fspath(file))
+        elif in_url is not None:
+            self.value = _checked_token(in_url, "the token in the URL")
+        elif (path := os.environ.get("MOSAIK_WEB_TOKEN_FILE")) is not None:
+            if not path:
+                raise ValueError("MOSAIK_WEB_TOKEN_FILE is empty; set it to the path of a token file, or unset it")
+            self._use_file(path)
+        elif (value := os.environ.get("MOSAIK_WEB_TOKEN")) is not None:
+            self.value = _checked_token(value, "MOSAIK_WEB_TOKEN")
+
+    def _use_file(self, path: str) -> None:
+        self._source, self.value = (lambda: _read_token(path)), _read_token(path)
 
     def reject(self, value: str) -> bool:
         """Record that a server has rejected a value, and return whether the token can change."""
@@ -87,20 +100,42 @@ def _expiry(token: str) -> float:
 
 
 def _read_token(path: str) -> str:
+    """Return the first token of a token file. Errors omit the text of a line, because it may be a secret."""
     try:
         with open(path, "rb") as file:
-            data = file.read(_MAX_TOKEN_BYTES + 1)
+            data = file.read(_MAX_TOKEN_FILE_BYTES + 1)
     except OSError as e:
         raise ValueError(f"cannot read the token file: {e}") from e
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    return _checked_token(data.decode(encoding, errors="replace"), f"the token file {path}")
+    prefix = f"cannot use the token file {path}"
+    if len(data) > _MAX_TOKEN_FILE_BYTES:
+        raise ValueError(f"{prefix}: it exceeds {_MAX_TOKEN_FILE_BYTES} bytes")
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
+    tokens = []
+    for number, line in enumerate(re.split(r"\r\n?|\n", data.decode(encoding, errors="replace")), 1):
+        if token := _token_in(line):
+            tokens.append(token)
+        elif not _COMMENT_OR_BLANK.fullmatch(line):
+            raise ValueError(
+                f"{prefix}: line {number} is not a token or a # comment; a token has at least {_MIN_TOKEN_LENGTH} "
+                'letters, digits and -._~+/, like the output of "openssl rand -hex 32"'
+            )
+    if not tokens:
+        raise ValueError(f"{prefix}: it has no token")
+    return tokens[0]
+
+
+def _token_in(line: str) -> str:
+    """Return the token of a line, or "" if the line is not a token."""
+    token = match[2] if (match := _TOKEN_LINE.fullmatch(line)) else ""
+    is_assignment = token.endswith("=") and token in (token.lower(), token.upper())  # Padded Base64 has both cases.
+    return token if len(token) >= _MIN_TOKEN_LENGTH and not is_assignment else ""
 
 
 def _checked_token(text: str, origin: str) -> str:
     token = text.strip()
     if not token:
-        raise ValueError(f"{origin} is empty")
-    if len(token) > _MAX_TOKEN_BYTES or re.search(r"[\x00-\x1f\x7f\ufffd]", token):
+        raise ValueError(f"{origin} is empty; provide a token, or omit it if the server needs none")
+    if re.search(r"[\x00-\x1f\x7f]", token):
         raise ValueError(f"{origin} must be a single line of text with only the token")
     return token
 

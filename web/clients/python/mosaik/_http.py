@@ -9,7 +9,6 @@ from __future__ import annotations
 import collections
 import contextlib
 import functools
-import json
 import os
 import re
 import selectors
@@ -21,7 +20,7 @@ from collections.abc import Generator, Mapping, Sequence
 from typing import Any
 
 from ._openssl import openssl_lock
-from ._resolver import KnownNetwork, Lookup, Resolver
+from ._resolver import Lookup, Resolver
 from ._runtime import is_readable, process_id
 
 _MAX_HEADER_BYTES = 1 << 16
@@ -34,12 +33,6 @@ _MAX_CACHED_HEADS, _MAX_CACHED_LINES = 16, 64
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
-
-
-class UnverifiedAddressError(ConnectionError):
-    """A host cannot be resolved, and its last address has not shown that it still belongs to the same network."""
-
-    status = 0  # of the response to api/about
 
 
 class Server:
@@ -58,12 +51,11 @@ class Server:
         self.authority = authority if authority.isascii() else authority.encode("idna").decode()
         self.path = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=") + "/api/"
         self.url = f"{parts.scheme}://{authority}{self.path}"  # for messages; it omits the token
-        self.token = urllib.parse.parse_qs(parts.query).get("token", [""])[0]
+        self.tokens = urllib.parse.parse_qs(parts.query, keep_blank_values=True).get("token", [])  # in the URL
         self.id = ""  # the Mosaik-Server header of the latest response
         self.balanced = False  # several server processes respond at this URL
         self.full_until = 0.0  # until when writes avoid the server, because its disk or memory was full
         self.resolver = Resolver(self.host, self.port)
-        self.network = KnownNetwork()
         self.address_index = 0  # which address of the host is tried first
         self._max_idle = MAX_IDLE_CONNECTIONS
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
@@ -133,15 +125,8 @@ def close_unused_pools() -> None:
 class Exchange:
     """One request and its response. The owner calls advance whenever the socket is ready for the event in want."""
 
-    def __init__(
-        self,
-        server: Server,
-        request: bytes,
-        tls: ssl.SSLContext | None,
-        authorization: Mapping[str, str],
-        borrowed: socket.socket | None = None,
-    ) -> None:
-        """Prepare an exchange on an idle or a new connection, or on a borrowed one that stays with its owner."""
+    def __init__(self, server: Server, request: bytes, tls: ssl.SSLContext | None) -> None:
+        """Prepare an exchange on an idle or a new connection."""
         self.server = server
         self.sent = False  # the server may have received the request
         self.status = 0  # 0 until the headers have arrived
@@ -150,13 +135,11 @@ class Exchange:
         self.done = False
         self.want = selectors.EVENT_WRITE
         self.owner = process_id()
-        self._authorization, self._borrowed = authorization, borrowed is not None
-        self._reusable = False  # the connection can serve another exchange
-        self._socket = borrowed or server.take_connection(self.owner)
+        self._socket = server.take_connection(self.owner)
         self.starts_tls = tls is not None and self._socket is None
         self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
-        self._steps = self._run(request, None if self._socket else server.resolver.lookup(), tls)
+        self._steps = self._run(request, None if self._socket else server.resolver.lookup(tls), tls)
 
     def fileno(self) -> int:
         return (self._resolved or self._connection()).fileno()
@@ -196,14 +179,7 @@ class Exchange:
     def _run(self, request: bytes, lookup: Lookup | None, tls: ssl.SSLContext | None) -> Steps:
         if lookup is not None:
             yield from self._await_lookup(lookup)
-            is_current = lookup.has_succeeded()
-            addresses = lookup.addresses()
-            if not (is_current or self.server.network.name):
-                raise OSError(f"{self.server.host} is not resolved, and its last address cannot be verified")
-            address = yield from self._connect(addresses, tls)
-            if not is_current and not (yield from self._verify_network()):
-                self._connection().close()
-                yield from self._connect([address], tls)
+            yield from self._connect(lookup.addresses(), tls)
         try:
             yield from self._send(request)
             reusable = True
@@ -223,26 +199,9 @@ class Exchange:
         else:
             reusable = False
             yield from self._read_until_closed()
-        self._reusable = reusable and version == "HTTP/1.1" and "close" not in headers.get("connection", "").lower()
-        if self._reusable and not self._borrowed:
+        if reusable and version == "HTTP/1.1" and "close" not in headers.get("connection", "").lower():
             connection, self._socket = self._connection(), None
             self.server.keep_connection(self.owner, connection)
-
-    def _verify_network(self) -> Generator[int, None, bool]:
-        """Raise an OSError unless the server names the known network. Return whether the connection is still usable."""
-        server, name = self.server, None
-        request = server.format_request("GET", "about", self._authorization, b"")
-        about = Exchange(server, request, None, {}, self._connection())
-        yield from about._steps
-        with contextlib.suppress(ValueError, TypeError, KeyError):
-            name = json.loads(about.body)["network"]
-        if name and name == server.network.name:
-            return about._reusable
-        server.address_index += 1
-        reason = f"belongs to the network {name!r}" if name else f"has responded with the status {about.status}"
-        error = UnverifiedAddressError(f"{server.host} cannot be resolved, and its last address {reason}")
-        error.status = about.status
-        raise error
 
     def _await_lookup(self, lookup: Lookup) -> Steps:
         while not lookup.is_ready():
@@ -250,8 +209,8 @@ class Exchange:
                 yield selectors.EVENT_READ
             self._resolved = None
 
-    def _connect(self, addresses: Sequence[Any], tls: ssl.SSLContext | None) -> Generator[int, None, Any]:
-        """Connect to the first address that accepts, and return it. Other attempts skip one that is silent."""
+    def _connect(self, addresses: Sequence[Any], tls: ssl.SSLContext | None) -> Steps:
+        """Connect to the first address that accepts. Other attempts skip one that is silent."""
         first = self.server.address_index
         for i in range(first, first + len(addresses)):
             family, kind, protocol, _, address = addresses[i % len(addresses)]
@@ -275,7 +234,6 @@ class Exchange:
                 break
         if tls is not None:
             yield from self._handshake(tls)
-        return addresses[i % len(addresses)]
 
     def _handshake(self, tls: ssl.SSLContext) -> Steps:
         connection = tls.wrap_socket(

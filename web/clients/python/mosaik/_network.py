@@ -26,7 +26,7 @@ from ._transport import Transport
 
 def connect_async(
     url: str | Iterable[str] = "",
-    token: str | TokenFunction = "",
+    token: str | TokenFunction | None = None,
     timeout: float | None = None,
     *,
     ca_file: str | os.PathLike[str] = "",

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import encodings.idna  # noqa: F401  # getaddrinfo would load it late, and a failure to load a codec is permanent.
-import ipaddress
 import socket
+import ssl
 import threading
 import time
 import weakref
@@ -26,27 +26,9 @@ class _LastResult:
     failed: bool = False  # the latest lookup has failed
 
 
-@dataclasses.dataclass
-class KnownNetwork:
-    """The network that a list of servers has named last. The clients of a process share it."""
-
-    name = ""  # empty while it is unknown
-    ask_at = 0.0  # the earliest time at which a read asks for an unknown name
-
-
-_known_networks: dict[tuple[str, ...], KnownNetwork] = {}  # by URLs
-
-
-def known_network(urls: tuple[str, ...]) -> KnownNetwork:
-    return _known_networks.setdefault(urls, KnownNetwork())
-
-
-def is_host_name(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return True
-    return False
+def _verifies_host(tls: ssl.SSLContext | None) -> bool:
+    """Report whether a server must prove its name. An old address is safe only then, because it may be reused."""
+    return tls is not None and tls.check_hostname
 
 
 def _notify(notifier: socket.socket) -> None:
@@ -74,10 +56,6 @@ class Lookup:
         """Report whether the lookup is done, or the name server seems to be down and earlier addresses are known."""
         down = time.monotonic() > self._started + _SLOW_LOOKUP
         return self.done or (down and bool(self._last.addresses))
-
-    def has_succeeded(self) -> bool:
-        """Report whether the addresses come from this lookup. Earlier ones may now belong to another network."""
-        return self.done and self._failure is None
 
     def addresses(self) -> Sequence[Any]:
         """Return the last result of socket.getaddrinfo for TCP, or raise OSError. is_ready must have returned true."""
@@ -116,10 +94,15 @@ class Resolver:
         self._host, self._port, self._last = host, port, _LastResult()
         self._latest: Callable[[], Lookup | None] = lambda: None  # a weak reference
 
-    def lookup(self) -> Lookup:
-        """Return the lookup that is in progress, or start one."""
+    def prefetch(self, tls: ssl.SSLContext | None) -> None:
+        """Start a lookup if later connections with this TLS configuration can fall back to its result."""
+        if _verifies_host(tls):
+            self.lookup(tls)
+
+    def lookup(self, tls: ssl.SSLContext | None) -> Lookup:
+        """Return the lookup that is in progress, or start one for connections with this TLS configuration."""
         lookup = self._latest()
         if lookup is None or lookup.done or lookup.owner != process_id():
-            lookup = Lookup(self._host, self._port, self._last)
+            lookup = Lookup(self._host, self._port, self._last if _verifies_host(tls) else _LastResult())
             self._latest = weakref.ref(lookup)
         return lookup

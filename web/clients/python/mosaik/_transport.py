@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import dataclasses
 import functools
@@ -15,7 +14,7 @@ from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import MAX_CACHED_PATHS, parameters
-from ._errors import Error, is_missing, is_temporary
+from ._errors import Error, is_temporary
 from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
 from ._shutdown import Shutdown
@@ -23,7 +22,7 @@ from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _POLL_ARRIVAL_TIME = 0.1  # seconds by which a poll can reach a server later than a request on another connection
-_PROBE_INTERVAL = 60.0  # seconds after which a client asks again for a missing feature or for the network's name
+_PROBE_INTERVAL = 60.0  # seconds after which a client asks again for a missing feature
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
 
@@ -104,8 +103,6 @@ class Transport:
         repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
             await self._probe(request, probe_deadline, admission)
-        if request.method == "GET" and not request.stream and cluster.needs_network_name():
-            return await self._read_and_learn(request, deadline, admission)
         if repeatable:
             return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
         if request.delivery is Delivery.REPLICATED:
@@ -129,32 +126,11 @@ class Transport:
         cluster, probe = self.cluster, Request("GET", "about", stop=request.stop, quiet=request.quiet)
         response = await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
         about = response.value
-        cluster.network.name = about.get("network", "")
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.slots = "slots" in about.get("features", ())
         cluster.waits_for_items = "wait-for-items" in about.get("features", ())
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
         return cluster.servers.index(response.exchange.server)
-
-    async def _read_and_learn(self, request: Request, deadline: float, admission: Admission | None) -> Response:
-        """Send a read, and learn the network's name once a server has responded to it."""
-        try:
-            response = await Attempts(self.cluster, request, deadline, self.shutdown, admission).run()
-        except Error as e:
-            if is_missing(e):
-                await self._learn_network(request, deadline, admission)
-            raise
-        await self._learn_network(request, deadline, admission)
-        return response
-
-    async def _learn_network(self, request: Request, deadline: float, admission: Admission | None) -> None:
-        """Probe briefly and rarely, because a proxy may pass only the paths of collections."""
-        if not self.cluster.needs_network_name():
-            return
-        now = time.monotonic()
-        self.cluster.network.ask_at = now + _PROBE_INTERVAL
-        with contextlib.suppress(Error, AttributeError):  # A proxy may reject the path, or respond with other JSON.
-            await self._probe(request, min(now + self.withdraw_timeout(), deadline), admission)
 
     async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
