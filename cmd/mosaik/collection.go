@@ -141,7 +141,7 @@ func addPrefixCommands(add addSubcommandFunc, watch *cobra.Command) {
 	watch.Flags().String("key", "", "watch only this key")
 	watch.Flags().String("prefix", "", "watch only the keys that start with this prefix")
 	watch.MarkFlagsMutuallyExclusive("key", "prefix")
-	cli.AllowEmpty(watch, "key")
+	cli.AllowEmpty(watch, "key", "prefix")
 	add("delete-prefix NETWORK NAME PREFIX", "Atomically remove the elements whose keys start with a prefix", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		n, err := collection.DeletePrefix(cmd.Context(), c, args[0])
 		if err == nil {
