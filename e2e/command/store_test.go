@@ -45,7 +45,7 @@ func newStore(t *testing.T) *store {
 // command returns a mosaik command, in which NET stands for the network.
 func (s *store) command(args string) *exec.Cmd {
 	cmd := exec.Command("mosaik", strings.Fields(strings.ReplaceAll(args, "NET", s.t.Name()))...)
-	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "MOSAIK_COLLECTION_SECRET=the secret of these collections", "XDG_CACHE_HOME="+s.dir)
+	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "MOSAIK_COLLECTION_SECRET=the secret of these collections")
 	return cmd
 }
 
@@ -157,7 +157,8 @@ func TestStore(t *testing.T) {
 	s.start(1, 2, 3)
 	s.urls[4] = proctest.Start(t, s.command("web NET"+serverFlags)).Next()
 	s.want("", 200, "go_goroutines", 4, "GET metrics")
-	s.want("", 200, `"groups"`, 1, "GET status")
+	s.want("", 401, "", 1, "GET status")
+	s.want(s.admin, 200, `"groups"`, 1, "GET status")
 	s.want("", 401, "", 1, "GET api/status")
 
 	s.want(s.admin, 200, `"values":"json"`, 4, "PUT api/collections/map/prices")
