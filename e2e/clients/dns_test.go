@@ -26,7 +26,8 @@ import (
 // namedServer is a server on loopback whose URL has a host name. It responds to reads of a map, and closes each connection,
 // so that every request needs an address.
 type namedServer struct {
-	url         string
+	*httptest.Server
+	url         string // with the host name
 	certificate atomic.Pointer[tls.Certificate]
 	down        atomic.Bool  // it responds with 503
 	requests    atomic.Int64 // that it has received, except for the first read of a script and its hedges
@@ -55,6 +56,7 @@ func startNamedServer(t *testing.T, host string, certificate *tls.Certificate) *
 		server.Listener, scheme = tls.NewListener(server.Listener, config), "https"
 	}
 	server.Start()
+	s.Server = server
 	t.Cleanup(server.Close)
 	s.url = fmt.Sprintf("%s://%s:%d", scheme, host, server.Listener.Addr().(*net.TCPAddr).Port)
 	return s
@@ -141,7 +143,7 @@ func TestStaleAddress(t *testing.T) {
 				server := startNamedServer(t, "shop.test", own)
 				script := startDNSScript(t, c, server.url, ca, test.trust, "deleted", string(ca))
 				server.certificate.Store(other)
-				server.requests.Store(0)
+				server.CloseClientConnections() // A connection that a hedge has left open would need no lookup.
 				script.Send("read")
 				script.Finish()
 				if n := server.requests.Load(); n > 0 {

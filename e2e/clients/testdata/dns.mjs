@@ -40,10 +40,10 @@ async function failover() {
 }
 
 async function deleted() {
+  await sleep(lookupInterval);
   console.log("resolved");
   await input();
   server.state = "noname";
-  await sleep(lookupInterval);
   await fails("unavailable", "none", "", () => connect("", { timeout: 1000 }).map("m").get("k"));
 }
 
