@@ -65,7 +65,8 @@ func TestRotateAllCredentials(t *testing.T) {
 		t.Fatalf("the revocation got the status %d", status)
 	}
 	r.awaitToken("old.token", http.StatusUnauthorized)
-	r.sh(`token api.key 1h >scoped.token`) // The scripts keep the short token until it expires.
+	// The scripts keep the short token until it expires. One of them may be reading the file now, so it must never be empty.
+	r.sh(`token api.key 1h >long.token; mv long.token scoped.token`)
 
 	r.step("renewal of tokens and tickets, and a new ticket key")
 	r.sh(`mosaik ticket keygen new.key; cat new.key.pub >>ops.key.pub; tickets ops.key 20s`)
@@ -83,7 +84,7 @@ func TestRotateAllCredentials(t *testing.T) {
 	r.step("token key")
 	r.sh(`mosaik token keygen next.key; cat next.key.pub >>api.key.pub; token next.key 1h >next.token`)
 	r.awaitToken("next.token", http.StatusOK)
-	r.sh(`cp scoped.token old.token; cp next.token scoped.token; cp next.key.pub api.key.pub`)
+	r.sh(`cp scoped.token old.token; mv next.token scoped.token; cp next.key.pub api.key.pub`)
 	r.awaitToken("old.token", http.StatusUnauthorized)
 
 	r.step("static token")
