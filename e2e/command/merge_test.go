@@ -162,7 +162,7 @@ func TestOldHostsReturnAfterRecovery(t *testing.T) {
 	readDropped()
 }
 
-// The network has no revocations, and the restarted survivor never sees a quorum of its members again.
+// No token has been revoked, and the restarted survivor never sees a quorum of its members again.
 func TestScopedTokensAfterRecovery(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts real processes")
 	t.Parallel()

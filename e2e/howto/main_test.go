@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 }
 
-// curl sends a request: [-f] [-X METHOD] [-H HEADER] [-d BODY] [-o FILE] [--cacert FILE] ADDRESS.
+// curl sends a request: [-f] [-X METHOD] [-H HEADER|@-] [-d BODY] [-o FILE] [--cacert FILE] ADDRESS.
 func curl(args []string) error {
 	flags := flag.NewFlagSet("curl", flag.ContinueOnError)
 	method := flags.String("X", "GET", "")
@@ -50,6 +50,13 @@ func curl(args []string) error {
 	r, err := http.NewRequest(*method, url, strings.NewReader(*body))
 	if err != nil {
 		return err
+	}
+	if *header == "@-" {
+		line, err := io.ReadAll(os.Stdin)
+		if err != nil {
+			return err
+		}
+		*header = strings.TrimSpace(string(line))
 	}
 	if name, value, ok := strings.Cut(*header, ": "); ok {
 		r.Header.Set(name, value)
