@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -155,10 +154,10 @@ func TestConvertedKeysKeepSignatures(t *testing.T) {
 		t.Fatal(err)
 	}
 	command := func(name string) string {
-		_, text, _ := strings.Cut(string(manual), "\n# "+name)
-		lines := strings.Split(text, "\n")[1:]
-		end := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "#") || line == "```" })
-		return strings.Join(lines[:max(end, 0)], "\n") + "\n"
+		_, text, _ := strings.Cut(string(manual), "\n- For "+name)
+		_, block, _ := strings.Cut(text, "```\n")
+		block, _, _ = strings.Cut(block, "```")
+		return block
 	}
 	keys := bareKeys(t)
 	keys["public key"] = bareKey{kind: "an Ed25519 public key", forms: encodings(rawPublicKey(t))}
