@@ -52,8 +52,9 @@ func TestScopedTokensNeedRevocations(t *testing.T) {
 			c := serveHandler(t, net, handler)
 			c.want(503, remedy, "GET", "api/about", "", bearer(token)...)
 			c.want(200, "", "GET", "api/about", "", bearer(static)...)
-			if Ready(t.Context(), handler) == nil {
-				t.Error("the handler is ready")
+			c.want(200, "", "GET", "api/maps", "", bearer(static)...)
+			if err := Ready(t.Context(), handler); (err == nil) != (opts != nil) {
+				t.Errorf("with %d options, Ready returned %v", len(opts), err)
 			}
 		})
 	}

@@ -25,8 +25,8 @@ const (
 // balancer. It returns nil if a linearizable read of some collection succeeds within 1.5 s, plus eight round trips if peers
 // are distant, or if the node has never seen a collection. So one collection that has lost its quorum does not take all
 // servers out of service. With [RuntimeCollections], Ready also fails while the handler knows that definitions exist but
-// has not read them, and while the node's ticket is rejected. With [ScopedTokens], it fails until the handler has the
-// revocations.
+// has not read them, and while the node's ticket is rejected. It also fails if [ScopedTokens] has no source of
+// revocations, and as [RequireRevocations] describes.
 func Ready(ctx context.Context, handler http.Handler) error {
 	s, ok := handler.(*server)
 	if !ok {
@@ -41,8 +41,11 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	if err := context.Cause(s.admitted()); err != nil {
 		return err
 	}
-	if err := s.missingRevocations(); err != nil {
-		return err
+	if s.lacksRevocationSource() {
+		return errNoRevocationSource
+	}
+	if s.options.requireRevocations && !s.meta.Settled() {
+		return errRevocationsUnknown
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout+s.allowance())
 	var probes sync.WaitGroup

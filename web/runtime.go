@@ -36,10 +36,10 @@ func RuntimeCollections(access ...collections.Option) Option {
 	}
 }
 
-// RequireRevocations makes the handler respond to scoped tokens with 503 until it has read the revocations from a quorum
-// of the "mosaik node" processes, even if the validator has revocations of its own. Without those, this is the default;
-// see [ScopedTokens]. The option needs ScopedTokens and [RuntimeCollections], and applies to all handlers of the node that
-// have the same access options.
+// RequireRevocations states that the network has "mosaik node" processes. The handler then responds to scoped tokens with
+// 503 until it has read the revocations from a quorum of them, even if the validator has revocations of its own, and
+// [Ready] fails during that time. The option needs [ScopedTokens] and [RuntimeCollections], and applies to all handlers of
+// the node that have the same access options.
 func RequireRevocations() Option {
 	return func(o *options) error {
 		o.requireRevocations = true
@@ -65,7 +65,9 @@ func (s *server) openMetastore() (err error) {
 	if err != nil {
 		return fmt.Errorf("web: RuntimeCollections: %w", err)
 	}
-	if s.options.needsNodeRevocations() {
+	if s.options.requireRevocations {
+		s.meta.RequireMap()
+	} else if s.options.needsNodeRevocations() {
 		s.meta.RequireRevocations()
 	}
 	s.ticketed = s.options.ticketedCollections()
@@ -294,24 +296,18 @@ var (
 		`and otherwise give the validator jwt.RevokedFile or jwt.Revoked`)
 )
 
-// missingRevocations returns why the server lacks the revocations that it needs, or nil. It does not wait.
-func (s *server) missingRevocations() error {
-	switch {
-	case !s.options.needsNodeRevocations():
-		return nil
-	case s.meta == nil:
-		return errNoRevocationSource
-	case !s.meta.Settled():
-		return errRevocationsUnknown
-	default:
-		return nil
-	}
+// lacksRevocationSource reports whether the handler accepts scoped tokens, but can never learn which are revoked.
+func (s *server) lacksRevocationSource() bool {
+	return s.meta == nil && s.options.needsNodeRevocations()
 }
 
 // checkRevocation returns an error if a token is revoked, or if the server does not know the revocations yet.
 func (s *server) checkRevocation(ctx context.Context, tokenID string) error {
+	if s.lacksRevocationSource() {
+		return errorf(functions.Unavailable, "%v", errNoRevocationSource)
+	}
 	if s.meta == nil {
-		return metastoreProblem(s.missingRevocations())
+		return nil
 	}
 	if !s.meta.Settled() {
 		var cancel context.CancelFunc

@@ -89,7 +89,7 @@ func (s *server) logUnusableAccess() {
 	if !s.options.usesTokens() && !s.trustsLocalUsers() {
 		log.Error("the web handler rejects all clients", "err", errNoTokenConfigured)
 	}
-	if s.meta == nil && s.options.needsNodeRevocations() {
+	if s.lacksRevocationSource() {
 		log.Error("the web handler rejects all scoped tokens", "err", errNoRevocationSource)
 	}
 }

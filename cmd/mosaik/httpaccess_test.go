@@ -239,10 +239,11 @@ func TestRevokedTokenWithoutStorageNodes(t *testing.T) {
 
 	network += " without nodes"
 	started := startWeb(t, network, keys)
+	required := startWeb(t, network, keys, "--require-revocations")
 	withFile := startWeb(t, network+" and a file", keys, "--revoked-tokens", tempFile(t, ""))
 	optedOut := startWeb(t, network+" and revocations", keys, "--require-revocations=false")
 	revoked.want(t, 503, "--revoked-tokens", started+"api/about")
-	httpCall{}.want(t, 503, "--revoked-tokens", started+"ready")
+	httpCall{}.want(t, 503, "--revoked-tokens", required+"ready")
 	valid.await(t, "", withFile+"api/about")
 	valid.await(t, "", optedOut+"api/about")
 }

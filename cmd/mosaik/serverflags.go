@@ -47,7 +47,7 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
 	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")
-	flags.BoolVar(&f.requireRevocations, "require-revocations", false, "respond to scoped tokens with 503 until the server has read the revocations from a quorum of the \"mosaik node\" processes (default true without --revoked-tokens)")
+	flags.BoolVar(&f.requireRevocations, "require-revocations", false, "respond to scoped tokens and /ready with 503 until the server has read the revocations from a quorum of the \"mosaik node\" processes, even with --revoked-tokens")
 	flags.BoolVar(&f.allowLocalUsers, "allow-local-users", false, "give all users of this host full access without a token, even if the network has a secret; do not use it behind a proxy on this host")
 	flags.StringArrayVar(&f.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
 	flags.BoolVar(&f.readOnly, "read-only", false, "reject all HTTP requests that may modify state")

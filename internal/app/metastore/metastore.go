@@ -85,7 +85,9 @@ type Store struct {
 	bootstrapping atomic.Bool
 	wasReady      atomic.Bool // the node has reported that it is ready
 
-	required    atomic.Bool // see Store.RequireRevocations
+	revocationsRequired atomic.Bool // see Store.RequireRevocations
+
+	required    atomic.Bool // see Store.RequireMap
 	quorumSeen  atomic.Bool // this node has seen a quorum of the storage nodes that it expects
 	historySeen atomic.Bool // the log store or a peer has shown that the network is not new; never cleared
 }
@@ -128,7 +130,7 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 		s.quorumSeen.Store(opts.Members <= 1)
 		s.historySeen.Store(len(all) > 0)
 		if stored {
-			s.RequireRevocations()
+			s.RequireMap()
 		}
 		if stored && opts.Voter {
 			n.OpeningStored.Store(true) // cleared by the Keeper
@@ -266,7 +268,7 @@ func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) err
 		absent := !stored && records.Status().Group.History == "" && !s.bootstrapped(ctx)
 		if !absent {
 			s.historySeen.Store(true)
-			s.RequireRevocations() // they still exist when the peers that have them stop
+			s.RequireMap() // it still exists when the peers that have it stop
 		}
 		s.publish(view{records: records, absent: absent, checked: checked})
 		if s.waiting.Load() > 0 {

@@ -64,13 +64,20 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	return nil
 }
 
-// RequireRevocations makes [Store.Revoked] and all other reads wait for the map even if no known node has it. The storage
-// nodes then create the map if it does not exist. It cannot be undone.
+// RequireRevocations makes [Store.Revoked] wait for the map even if no known node has it. The storage nodes then create the
+// map if it does not exist. It cannot be undone.
 func (s *Store) RequireRevocations() {
-	if s.required.CompareAndSwap(false, true) {
+	if s.revocationsRequired.CompareAndSwap(false, true) {
 		s.waiting.Add(1)
 		chans.Signal(s.demand)
 	}
+}
+
+// RequireMap is like [Store.RequireRevocations], but makes all reads wait. It is for a network that is known to have storage
+// nodes.
+func (s *Store) RequireMap() {
+	s.required.Store(true)
+	s.RequireRevocations()
 }
 
 // Revoked reports whether the token with an id is revoked. It reads the local replica. If that has not caught up since
@@ -81,6 +88,9 @@ func (s *Store) RequireRevocations() {
 func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 	for {
 		v, err := s.settled(ctx)
+		if err == nil && s.revocationsRequired.Load() {
+			v, err = s.await(ctx, (*view).current)
+		}
 		if err != nil || v.absent {
 			return false, err
 		}
@@ -94,5 +104,5 @@ func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 // Settled reports whether [Store.Revoked] would return without waiting.
 func (s *Store) Settled() bool {
 	v := s.view.Load()
-	return v.current() || s.discovered() && s.isAbsent(v)
+	return v.current() || !s.revocationsRequired.Load() && s.discovered() && s.isAbsent(v)
 }

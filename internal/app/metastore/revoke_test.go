@@ -33,7 +33,7 @@ func TestStartWithoutStorageNodes(t *testing.T) {
 		c.addNodes(3)
 		c.revoke("stolen", time.Time{})
 		server := must(Open(c.Add(), Options{}))(t)
-		server.RequireRevocations()
+		server.RequireMap()
 		replacement := must(Open(c.Add(mosaik.WithTags(NodeTag)), Options{Voter: true, Members: 3}))(t)
 		c.Partition([]int{0, 1, 2}, []int{3}, []int{4})
 		c.wantUnknown(server)
@@ -78,7 +78,7 @@ func TestRequiredRevocationsInNewNetwork(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.addNodes(3)
 		server := must(Open(c.addProgram(), Options{}))(t)
-		server.RequireRevocations()
+		server.RequireMap()
 		if must(server.Revoked(c.ctx, "id"))(t) {
 			t.Error("the token is revoked")
 		}
