@@ -123,7 +123,7 @@ func (a announcement) String() string {
 		fmt.Fprintf(&b, "  this host     programs do not find it by the network's name: %v\n", a.registryErr)
 	}
 	if a.Reach == transport.ReachHost.String() {
-		fmt.Fprintln(&b, "  other hosts   cannot reach it: start it with --reach lan, or MOSAIK_REACH=lan")
+		fmt.Fprintln(&b, "  other hosts   cannot reach it: start it with --reach lan and a secret in MOSAIK_SECRET")
 	} else if a.noMDNS && a.Reach == transport.ReachLAN.String() {
 		fmt.Fprintln(&b, "  other hosts   need its address, because Multicast DNS is turned off")
 		for _, address := range a.Peers {
