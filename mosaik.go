@@ -141,7 +141,8 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 //
 // New fails if the node would reach beyond loopback and has neither a secret nor [WithOpenNetwork]. A node does so with
 // reach [Internet], or if it listens on, advertises or is given a peer at an address other than a loopback address or
-// localhost. With reach [LAN], it listens on all interfaces by default.
+// localhost. With reach [LAN], it listens on all interfaces by default. A node that starts without either never dials
+// another host, even if it remembers or learns its address.
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
 	given := network
 	network = input.Setting(given)

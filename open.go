@@ -23,18 +23,20 @@ func WithOpenNetwork() Option {
 	}
 }
 
-// requireSecret returns an error if the node would be open to other hosts, and the user has not asked for that.
+// requireSecret confines a node without a secret to loopback, unless the user has opened the network. It returns an error if
+// the settings of such a node reach further.
 func requireSecret(c *node.Config) error {
 	open, err := parseSwitch(os.Getenv(OpenEnv), false)
 	if err != nil {
 		return fmt.Errorf("environment variable %s: %w", OpenEnv, err)
 	}
+	c.LoopbackOnly = c.Secret == "" && !c.OpenNetwork && !open
 	setting := beyondLoopback(c)
-	if setting == "" || c.Secret != "" || c.OpenNetwork || open {
+	if !c.LoopbackOnly || setting == "" {
 		return nil
 	}
 	return fmt.Errorf(`the network needs a secret, because this node has %s: `+
-		`create one with "(umask 077; openssl rand -hex 32 >secret)", copy that file to all hosts, and run "export %s=$(cat secret)" on each; `+
+		`run "export %s=$(cat secret)" on every host; for a new network, create that file once with "(umask 077; openssl rand -hex 32 >secret)"; `+
 		`to admit every host that knows the network name instead, set %s=on`, setting, SecretEnv, OpenEnv)
 }
 

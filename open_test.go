@@ -70,3 +70,14 @@ func TestOpenFromEnvironment(t *testing.T) {
 		}
 	}
 }
+
+// A node without a secret does not dial an address that it learns at run time or remembers. The final dot makes the name
+// an ordinary DNS name.
+func TestNoDialWithoutSecret(t *testing.T) {
+	t.Parallel()
+	server := openUnregistered(t, t.Name())
+	addr := mosaik.PeerAddr{ID: server.ID(), Addrs: []string{"/dns4/localhost./tcp/" + portOf(t, server)}}
+	if err := openUnregistered(t, t.Name()).Discovery().Dial(t.Context(), addr); !errors.Is(err, transport.ErrNeedsSecret) {
+		t.Errorf("got %v", err)
+	}
+}

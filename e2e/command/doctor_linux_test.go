@@ -158,7 +158,7 @@ func TestDoctorLANFirewall(t *testing.T) {
 	registries := t.TempDir()
 	start := func(i int, args ...string) *proctest.Process {
 		cmd := exec.Command("mosaik", append(args, "orders", "--reach", "lan")...)
-		cmd.Env = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(registries, strconv.Itoa(i)))
+		cmd.Env = append(os.Environ(), "MOSAIK_SECRET=the secret of the orders", "MOSAIK_REGISTRY="+filepath.Join(registries, strconv.Itoa(i)))
 		return proctest.Start(t, cmd, proctest.Via(func(start func() error) error { return lan.Inside(i, start) }))
 	}
 	start(remote, "node").Next()

@@ -8,7 +8,7 @@ func (n *Node) DiscoveryAdvice() string {
 	const compare = "compare the network's name and secret (MOSAIK_SECRET) on both hosts"
 	switch n.Reach {
 	case transport.ReachHost:
-		return "this node does not look for nodes on other hosts or of other users: set MOSAIK_REACH=lan for all of them, and MOSAIK_PEERS to the address of one node"
+		return "this node does not look for nodes on other hosts or of other users: set MOSAIK_REACH=lan and the same MOSAIK_SECRET for all of them, and MOSAIK_PEERS to the address of one node"
 	case transport.ReachLAN:
 		if n.WithoutMDNS {
 			return "Multicast DNS is turned off, so each node needs the address of another node (MOSAIK_PEERS=host:4001); also " + compare

@@ -82,6 +82,7 @@ type Config struct {
 
 	FormerSecrets []string // also accepted from peers during a secret rotation
 	OpenNetwork   bool     // the node may reach other hosts without a secret
+	LoopbackOnly  bool     // the node has neither a secret nor that permission
 
 	WithoutRelaying    bool // do not relay connections for other peers
 	WithoutPortMapping bool // do not request port mappings from a router
@@ -213,6 +214,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Metrics:     cfg.Metrics,
 
 		FormerSecrets: cfg.FormerSecrets,
+		LoopbackOnly:  cfg.LoopbackOnly,
 		MemoryLimit:   cfg.MemoryLimit.Bytes,
 
 		Transient:          cfg.Transient,

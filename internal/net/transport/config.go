@@ -24,6 +24,9 @@ type Config struct {
 	Listen      []string // multiaddrs or host:port pairs; empty means the default for Reach
 	Secret      string   // if not empty, peers must prove that they know it
 
+	// LoopbackOnly stops the host from dialing other hosts, whose addresses it may learn from peers or remember.
+	LoopbackOnly bool
+
 	// RawSecret is Secret before normalization. Nodes of earlier versions use this form.
 	RawSecret string
 

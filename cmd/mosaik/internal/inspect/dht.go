@@ -69,7 +69,8 @@ const (
 // DHT prints the DHT entries of a network and the result of dialing each. It returns an error if no DHT node responds.
 func DHT(ctx context.Context, cfg DHTConfig) error {
 	opts := append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, cfg.Options...)
-	net, err := mosaik.New(ctx, cfg.Network, append(opts, mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry(), unlisted)...)
+	// The node holds no data and serves nothing, so it may check the entries of an open network too.
+	net, err := mosaik.New(ctx, cfg.Network, append(opts, mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry(), mosaik.WithOpenNetwork(), unlisted)...)
 	if err != nil {
 		return err
 	}

@@ -214,7 +214,11 @@ func (h *host) setDialAddrs(peerID id.PeerID) error {
 	var addrs []ma.Multiaddr
 	unusable := transport.ErrNoAddress
 	for _, addr := range known {
-		if a, err := parseDialAddr(addr); err == nil {
+		a, err := parseDialAddr(addr)
+		if err == nil && h.cfg.LoopbackOnly && !transport.IsLoopback(addr) {
+			err = transport.ErrNeedsSecret
+		}
+		if err == nil {
 			addrs = append(addrs, maskLinkLocal(a))
 		} else {
 			unusable = fmt.Errorf("%w: %q: %w", transport.ErrNoAddress, addr, err)
