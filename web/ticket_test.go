@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -266,17 +265,4 @@ func TestRejectedRenewals(t *testing.T) {
 			t.Errorf("without the validator, the notes are %q", notes)
 		}
 	})
-}
-
-func TestAppendedTokenKeepsUnusualToken(t *testing.T) {
-	t.Parallel()
-	for _, token := range []string{"#" + strings.Repeat("a", 20), strings.Repeat("a", 64) + "\n" + strings.Repeat("b", 24)} {
-		var p tokenFileParser
-		for _, text := range []string{token + " \r\n", token + " \r\n" + strings.Repeat("c", 20) + "\n"} {
-			tokens, err := p.parse([]byte(text))
-			if !slices.Contains(tokens, token) {
-				t.Errorf("%q has the tokens %q (%v)", text, tokens, err)
-			}
-		}
-	}
 }

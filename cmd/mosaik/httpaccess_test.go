@@ -148,9 +148,11 @@ func TestEmptyToken(t *testing.T) {
 		for _, flag := range []string{"--token-file", "--token-keys", "--token-audience", "--revoked-tokens"} {
 			wantRefusal(t, []string{command, flag + "="}, flag+" is empty")
 		}
-		for _, value := range []string{"", " \n"} {
+		for value, want := range map[string]string{
+			"": "$MOSAIK_WEB_TOKEN is set but empty", " \n": "is set but empty", "hunter2": "want at least 16", "# shop\n" + httpTestToken: "several lines",
+		} {
 			t.Setenv(webTokenEnv, value)
-			wantRefusal(t, []string{command}, "$MOSAIK_WEB_TOKEN is set but empty")
+			wantRefusal(t, []string{command}, want)
 		}
 	}
 }
@@ -228,7 +230,7 @@ func TestRevokedTokenWithoutStorageNodes(t *testing.T) {
 	parent := t // The server outlives the subtest and its storage node.
 	t.Run("with a storage node", func(t *testing.T) {
 		valid.await(t, "", startHTTPNode(t, network, keys)+"api/about") // No token has been revoked yet.
-		if _, err := run(t, "token", "revoke", network, revoked.token); err != nil {
+		if _, err := run(t, "token", "revoke", network, tempFile(t, "# worker\n"+revoked.token)); err != nil {
 			t.Fatal(err)
 		}
 		running = startWeb(parent, network, keys)

@@ -43,7 +43,8 @@ start later can use the node as a bootstrap peer, even if all other nodes have s
 With --map, --queue and the other collection flags, the node replicates collections of any type.
 Three such nodes form a replicated store for shell scripts and programs in any language:
 
-  MOSAIK_SECRET=$(cat secret) mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
+  export MOSAIK_SECRET=$(cat secret)
+  mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
 
 If "mosaik map put" makes the first write to such a collection, its keys and values are strings.
@@ -180,16 +181,10 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 	log := slog.New(logqueue.New(cfg.Log.Handler(), nil).Handler()) // standard error may be a full pipe
 	tokens, err := f.staticTokens()
 	cfg.WebAccess = tokens != nil || f.tokenKeys != "" || f.allowLocalUsers
-	switch {
-	case errors.Is(err, errShortEnvToken): // The variable may be meant for another program, and must not stop the node.
-		log.Error("the page and the API are disabled", "err", err)
-		cfg.NoAPI = true
-	case err != nil:
-		return err
-	case tokens != nil:
+	if tokens != nil {
 		cfg.Web = append(cfg.Web, f.staticTokenOption(log, tokens))
 	}
-	return nil
+	return err
 }
 
 // checkDataDir rejects a data directory that is itself a store. That happens when a backup was restored into the data

@@ -108,9 +108,6 @@ func (noRevocations) Has(string) bool { return false }
 // Version implements jwt.List.
 func (noRevocations) Version() int { return 0 }
 
-// errShortEnvToken reports that the environment variable has a token that could be guessed.
-var errShortEnvToken = fmt.Errorf("$%s: the token is too short", webTokenEnv)
-
 // staticTokens returns the tokens from --token-file or the environment, or nil if there are none.
 func (f *serverFlags) staticTokens() ([]string, error) {
 	if f.tokenFile == "" {
@@ -122,7 +119,9 @@ func (f *serverFlags) staticTokens() ([]string, error) {
 		case token == "": // typically the output of a command that has failed
 			return nil, fmt.Errorf("$%s is set but empty; set it to the token, or unset it", webTokenEnv)
 		case len(token) < web.MinTokenLength:
-			return nil, fmt.Errorf("%w: it has %d characters, want at least %d", errShortEnvToken, len(token), web.MinTokenLength)
+			return nil, fmt.Errorf("$%s: the token has %d characters, want at least %d", webTokenEnv, len(token), web.MinTokenLength)
+		case strings.ContainsAny(token, "\r\n"): // no client could send it
+			return nil, fmt.Errorf("$%s has several lines; pass a file of tokens with --token-file", webTokenEnv)
 		}
 		return []string{token}, nil
 	}

@@ -39,8 +39,8 @@ type revocationSource struct {
 // has a note.
 //
 // A line is bad if its first word is HTML or JSON, or is not printable ASCII. The other lines still apply, the status has a
-// note with the line's number, and removed ids stay revoked until the line is corrected. A file that has only bad lines
-// counts as unreadable.
+// note with the line's number, and removed ids stay revoked until the line is corrected. A file that has only bad lines,
+// or is an HTML or JSON document, counts as unreadable.
 //
 // The option can be repeated. The path and the ids are not part of the validator's signature, so revocations do not
 // change the id of a group. Give all nodes the same file, or use [Revoked] with a replicated set.

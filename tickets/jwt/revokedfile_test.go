@@ -51,7 +51,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 		}
 	}
 	write(`["one"]`)
-	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), "line 1 does not start with an id") {
+	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), "JSON") {
 		t.Errorf("a list in JSON: %v", err)
 	}
 	const guid = "{0f8fad5b-d9cb-469f-a165-70867728950e}"

@@ -35,11 +35,22 @@ type List struct {
 
 // plainWord matches printable ASCII without quotes that does not start like HTML or a JSON array. Any other word is the sign of
 // a wrong format or of mixed encodings, which hide the id.
-var plainWord = regexp.MustCompile(`^[^<\["[:^graph:]][^"[:^graph:]]*$`)
+var plainWord = regexp.MustCompile(`^[^<\["'[:^graph:]][^"'[:^graph:]]*$`)
 
-// Parse decodes a file. A bad line does not affect the other lines. Parse fails only if all lines are bad, because such a file
-// is not a list, and must not count as an empty one.
+// errorPage matches the start of what a failed download leaves in a file.
+var errorPage = regexp.MustCompile(`(?i)^<(!doctype|html|\?xml)`)
+
+// isDocument reports whether the whole text is HTML, XML or JSON. Some of its lines may look like ids.
+func isDocument(text string) bool {
+	return errorPage.MatchString(text) || strings.IndexAny(text, "{[") == 0 && json.Valid([]byte(text))
+}
+
+// Parse decodes a file. A bad line does not affect the other lines. Parse fails only if the file is not a list, which must
+// not count as an empty one: it is a document, or all its lines are bad.
 func Parse(text []byte) (List, error) {
+	if isDocument(input.Text(string(text))) {
+		return List{}, errors.New("this is HTML or JSON, want one id per line")
+	}
 	list, hasGoodLine := List{IDs: make(map[string]bool)}, false
 	for number, line := range tokentext.Lines(text) {
 		switch word := firstWord(line); {

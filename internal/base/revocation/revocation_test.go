@@ -34,7 +34,7 @@ func TestNodeIDs(t *testing.T) {
 // A bad line is reported by its number, disables no other line, and keeps the entries of the previous version.
 func TestBadLine(t *testing.T) {
 	t.Parallel()
-	for _, bad := range []string{"[revoked]", `{"ids": ["x"]}`, "<html>", "\x1b[01;31mx", "x\x00y\x00z", "M\xe4rz", "\xff\xfe\x81x"} {
+	for _, bad := range []string{"[revoked]", `{"ids": ["x"]}`, "<p>", "\x1b[01;31mx", "x\x00y\x00z", "M\xe4rz", "\xff\xfe\x81x"} {
 		var parser Parser
 		if _, err := parser.Parse([]byte("old")); err != nil {
 			t.Fatal(err)
@@ -102,6 +102,15 @@ func TestAdd(t *testing.T) {
 		}
 		if got, _ := os.ReadFile(path); string(got) != after || added != (after != before) {
 			t.Errorf("%.40q became %.80q, added: %v", before, got, added)
+		}
+	}
+}
+
+// A restart must not readmit revoked tokens because some lines of an error page or of a JSON document look like ids.
+func TestDocumentsAreNoLists(t *testing.T) {
+	for _, text := range []string{"<html>\nService Unavailable\n</html>", "{\n\"revoked\": [\"ID\"],\n\"version\":\n2\n}", "{'revoked': ['ID']}"} {
+		if list, err := Parse([]byte(text)); err == nil {
+			t.Errorf("%q revokes %v", text, list.IDs)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/revocation"
+	"github.com/mosaik-go/mosaik/internal/base/tokentext"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -287,6 +288,9 @@ func readTicket(cmd *cobra.Command, arg string) (t tickets.Ticket, token jwt.Tok
 	}
 	if err != nil {
 		return t, token, err
+	}
+	if tokens, err := tokentext.Tokens(text, 1); err == nil && len(tokens) == 1 { // a token file may have comments
+		text = []byte(tokens[0])
 	}
 	return netflags.ParseTicket(text)
 }
