@@ -138,12 +138,8 @@ func (c *connMonitor) run() {
 		if !chans.Wait(c.d.loopCtx, c.kick) {
 			return
 		}
-		for p, e := range c.drainRejected() {
-			if e.Code == link.CodeBadProof {
-				c.d.recordSecretMismatch(p)
-			} else {
-				c.d.warnIncompatible(p, e.Detail)
-			}
+		for _, e := range c.drainRejected() {
+			c.d.recordMismatch(e)
 		}
 		for p, e := range c.drain() {
 			switch e.Kind {

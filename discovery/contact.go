@@ -120,7 +120,7 @@ func (ns *neighborSet) logContactFailure(contact any, err error, shouldLog func(
 		reason, text, err = closed.Code.Label(), "handshake with contact rejected", closed
 		switch closed.Code {
 		case link.CodeBadProof:
-			return // logged by recordSecretMismatch
+			return // logged by recordMismatch
 		case link.CodeDifferentNetwork:
 			text = "contact " + otherNetworkNote
 		}

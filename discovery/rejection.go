@@ -30,30 +30,15 @@ func isRejection(code link.Code) bool {
 	}
 }
 
-// onRejected records that a peer rejected this node. An unknown protocol implies an incompatible release, because every
-// release serves some version of the discovery protocols.
+// onRejected records that a peer rejected this node.
 func (d *Discovery) onRejected(p PeerID, cause *link.CloseError) {
 	s := d.store
 	s.mu.Lock()
 	s.rejectedByPeers[cause.Code.Label()]++
 	warn := cause.Code != link.CodeOverloaded && s.shouldWarnLocked("rejected by "+cause.Code.Label())
 	s.mu.Unlock()
-	switch {
-	case !warn:
-	case cause.Code == link.CodeUnknownProtocol:
-		d.log.Warn("a peer runs an incompatible release of mosaik: update the older program", "peer", p, "reason", cause.Reason())
-	default:
-		d.log.Warn("rejected by a peer", "peer", p, "reason", cause.Reason())
-	}
-}
-
-// warnIncompatible logs a peer that has no protocol version in common with this node.
-func (d *Discovery) warnIncompatible(p PeerID, versions string) {
-	d.store.mu.Lock()
-	warn := d.store.shouldWarnLocked("version")
-	d.store.mu.Unlock()
 	if warn {
-		d.log.Warn("a peer runs an incompatible release of mosaik", "peer", p, "why", versions)
+		d.log.Warn("rejected by a peer", "peer", p, "reason", cause.Reason())
 	}
 }
 

@@ -23,11 +23,11 @@ func TestIncompatibleVersionsAreReported(t *testing.T) {
 	})
 }
 
-// A peer that does not serve the discovery protocols is reported as incompatible, whatever version it claims.
+// A peer that does not serve the discovery protocols is reported, whatever version it claims.
 func TestUnknownProtocolIsReported(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		other := w.rawHost(w.newKey())
 		node := w.start(nodeOptions{pinned: []PeerAddr{other.Addr()}})
-		eventually(t, time.Minute, "the log names the cause", func() bool { return node.log.has("an incompatible release of mosaik") })
+		eventually(t, time.Minute, "the log names the cause", func() bool { return node.log.has("unknown protocol") })
 	})
 }

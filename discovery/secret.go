@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
-// Limits for tracking and logging peers with a different network secret. Any program that knows the network name can
+// Limits for tracking and logging peers with a different network secret or an incompatible release. Any program that knows the network name can
 // cause a mismatch, under any number of identities.
 const (
 	maxMismatches = 64
@@ -30,7 +30,7 @@ const (
 	mismatchWarnBurst = 8
 )
 
-// mismatchTable tracks the peers that have this network's ID but a different network secret.
+// mismatchTable tracks the peers that have this network's ID, but a different network secret or an incompatible release.
 type mismatchTable struct {
 	// mu guards all following fields.
 	mu       sync.Mutex
@@ -41,14 +41,15 @@ type mismatchTable struct {
 type mismatch struct {
 	since, last, warnedAt time.Time
 	times                 int
+	release               string // describes the incompatible release; empty if the secret differs
 }
 
 func newMismatchTable() *mismatchTable {
 	return &mismatchTable{warnings: rate.NewLimiter(rate.Every(time.Minute), mismatchWarnBurst), peers: make(map[PeerID]*mismatch)}
 }
 
-// record records a rejected handshake and reports whether to log it.
-func (t *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
+// record records a rejected handshake and reports whether to log it. release is empty if the secret was the cause.
+func (t *mismatchTable) record(p PeerID, release string, now time.Time) (warn bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expireLocked(now)
@@ -60,7 +61,7 @@ func (t *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
 		k = &mismatch{since: now}
 		t.peers[p] = k
 	}
-	k.last = now
+	k.last, k.release = now, release
 	k.times++
 	if !k.warnedAt.IsZero() && now.Sub(k.warnedAt) < mismatchWarnInterval || !t.warnings.AllowN(now, 1) {
 		return false
@@ -86,26 +87,28 @@ func (t *mismatchTable) since(p PeerID, start time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.peers[p]
-	return k != nil && !k.last.Before(start)
+	return k != nil && k.release == "" && !k.last.Before(start)
 }
 
-// count returns the number of tracked peers. If the result is maxMismatches, there may be more.
-func (t *mismatchTable) count(now time.Time) int {
+// all returns the tracked peers, in the order of their first rejection. If it returns maxMismatches, there may be more.
+func (t *mismatchTable) all(now time.Time) (out []agent.Mismatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expireLocked(now)
-	return len(t.peers)
-}
-
-func (t *mismatchTable) status(now time.Time) []StrangerStatus {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.expireLocked(now)
-	var out []StrangerStatus
 	for p, k := range t.peers {
-		out = append(out, StrangerStatus{p, k.since, k.last, k.times})
+		out = append(out, agent.Mismatch{Peer: p, Since: k.since, Last: k.last, Times: k.times, Release: k.release})
 	}
-	slices.SortFunc(out, func(a, b StrangerStatus) int { return cmp.Or(a.Since.Compare(b.Since), a.Peer.Compare(b.Peer)) })
+	slices.SortFunc(out, func(a, b agent.Mismatch) int { return cmp.Or(a.Since.Compare(b.Since), a.Peer.Compare(b.Peer)) })
+	return out
+}
+
+// status returns the peers with a different secret.
+func (t *mismatchTable) status(now time.Time) (out []StrangerStatus) {
+	for _, m := range t.all(now) {
+		if m.Release == "" {
+			out = append(out, StrangerStatus{m.Peer, m.Since, m.Last, m.Times})
+		}
+	}
 	return out
 }
 
@@ -134,18 +137,20 @@ func (c *connMonitor) drainRejected() map[PeerID]transport.Event {
 	return out
 }
 
-// SecretMismatches implements [agent.Agent].
-func (na nodeAgent) SecretMismatches() (out []agent.SecretMismatch) {
-	for _, s := range na.mismatches.status(time.Now()) {
-		out = append(out, agent.SecretMismatch(s))
-	}
-	return out
-}
+// Mismatches implements [agent.Agent].
+func (na nodeAgent) Mismatches() []agent.Mismatch { return na.mismatches.all(time.Now()) }
 
-// recordSecretMismatch records and logs a peer with a different network secret.
-func (d *Discovery) recordSecretMismatch(p PeerID) {
-	if d.mismatches.record(p, time.Now()) {
-		d.log.Warn("rejected a peer of this network: it has another network secret, or only one of the two nodes has one", "peer", p)
+// recordMismatch records and logs a handshake that failed because of the secret or the version.
+func (d *Discovery) recordMismatch(e transport.Event) {
+	if e.Code == link.CodeBadProof {
+		if d.mismatches.record(e.Peer, "", time.Now()) {
+			d.log.Warn("rejected a peer of this network: it has another network secret, or only one of the two nodes has one", "peer", e.Peer)
+		}
+		return
+	}
+	release := cmp.Or(e.Detail, transport.UpgradeAdvice) // A close frame from the peer has only the code.
+	if d.mismatches.record(e.Peer, release, time.Now()) {
+		d.log.Warn("a peer runs an incompatible release of mosaik", "peer", e.Peer, "why", release)
 	}
 }
 
@@ -156,7 +161,7 @@ func (d *Discovery) Note() string {
 	if (nodeAgent{d}).HasDuplicate() {
 		return duplicateNote
 	}
-	n := d.mismatches.count(time.Now())
+	n := len(d.mismatches.status(time.Now()))
 	if n == 0 {
 		return ""
 	}

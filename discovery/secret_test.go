@@ -14,7 +14,7 @@ import (
 func TestSecretMismatchBelongsToOneRun(t *testing.T) {
 	t.Parallel()
 	table, peer, rejectedAt := newMismatchTable(), PeerID{1}, time.Now()
-	table.record(peer, rejectedAt)
+	table.record(peer, "", rejectedAt)
 	if !table.since(peer, rejectedAt.Add(-time.Second)) {
 		t.Error("the mismatch does not apply to the rejected run")
 	}
@@ -33,7 +33,7 @@ func TestSecretMismatchesAreBounded(t *testing.T) {
 		}
 		warned := 0
 		stranger := func(n int) {
-			if d.mismatches.record(id.PeerIDOf(numberedKey(n)), time.Now()) {
+			if d.mismatches.record(id.PeerIDOf(numberedKey(n)), "", time.Now()) {
 				warned++
 			}
 		}
@@ -45,7 +45,7 @@ func TestSecretMismatchesAreBounded(t *testing.T) {
 		for n := range 1000 {
 			stranger(n)
 		}
-		if n := d.mismatches.count(time.Now()); n != maxMismatches || len(d.mismatches.status(time.Now())) != maxMismatches {
+		if n := len(d.mismatches.status(time.Now())); n != maxMismatches {
 			t.Errorf("%d mismatches tracked, want %d", n, maxMismatches)
 		}
 		if !strings.HasPrefix(d.Note(), "64 peers of this network or more are rejected") {

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
@@ -65,6 +66,8 @@ type Status struct {
 	names *names.Table
 	// unreachableSelf is true if other nodes cannot reach this node although they need to.
 	unreachableSelf bool
+	// mismatches has the peers in Strangers, and those with an incompatible release.
+	mismatches []agent.Mismatch
 	// nearRelayLimits describes the limits that this node's relay has almost reached.
 	nearRelayLimits []string
 	// isolated is true if Unreachable is not empty and the node knows no peer on another host.
@@ -195,6 +198,7 @@ func (d *Discovery) Status() Status {
 	reachability := d.host.Reachability()
 	out.nearRelayLimits = reachability.NearRelayLimits
 	out.Reach = describeReachability(reachability, d.env.Names)
+	out.mismatches = d.mismatches.all(time.Now())
 	out.unreachableSelf = reachability.Known && !reachability.Open && len(reachability.Relays) == 0 && !d.env.Transient
 	var relayed []PeerID
 	for _, conn := range d.host.Connections() {
@@ -348,6 +352,9 @@ func (s Status) notes() (out reason.List) {
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
 		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", mismatchNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Timestamp(x.Last))
+	}
+	if i := slices.IndexFunc(s.mismatches, func(m agent.Mismatch) bool { return m.Release != "" }); i >= 0 {
+		out.Addf(status.CodeVersionMismatch, "peer %s of this network is rejected: %s", s.names.Describe(s.mismatches[i].Peer), s.mismatches[i].Release)
 	}
 	if s.Drift != nil {
 		side := "behind"

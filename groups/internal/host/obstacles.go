@@ -23,7 +23,7 @@ import (
 const transientPeerTimeout = 10 * time.Second
 
 // isTransient reports whether a rejected peer was present only briefly.
-func isTransient(x *agent.SecretMismatch) bool {
+func isTransient(x *agent.Mismatch) bool {
 	return time.Since(x.Last) > transientPeerTimeout && x.Last.Sub(x.Since) < transientPeerTimeout
 }
 
@@ -73,6 +73,10 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		peer := disc.Describe(x.Peer)
 		if at := address[x.Peer]; at != "" {
 			peer = names.Label(at, x.Peer.Short())
+		}
+		if x.Release != "" {
+			add(bootstrap.RejectedPeer, status.CodeVersionMismatch, "peer %s of this network is rejected: %s", peer, x.Release)
+			continue
 		}
 		add(bootstrap.RejectedPeer, status.CodeSecretMismatch,
 			"peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)

@@ -310,18 +310,18 @@ func (s *Service) peersInOtherGroups(group id.ID) int {
 type discoveryCache struct {
 	mu         sync.Mutex
 	at         time.Duration
-	mismatches []agent.SecretMismatch
+	mismatches []agent.Mismatch
 	unanswered []discovery.ContactStatus
 	seedsAt    time.Duration
 	seeds      agent.Seeds
 }
 
-func (s *Service) missingPeers() (mismatches []agent.SecretMismatch, unanswered []discovery.ContactStatus) {
+func (s *Service) missingPeers() (mismatches []agent.Mismatch, unanswered []discovery.ContactStatus) {
 	a, now := &s.discoveryCache, s.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if now-a.at >= Tick/2 {
-		a.at, a.mismatches, a.unanswered = now, s.node.Agent.SecretMismatches(), s.node.Disc.Unanswered()
+		a.at, a.mismatches, a.unanswered = now, s.node.Agent.Mismatches(), s.node.Disc.Unanswered()
 	}
 	return a.mismatches, a.unanswered
 }
@@ -342,7 +342,7 @@ func (s *Service) separationCauses(missing []core.Missing) (out reason.List) {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
 	}
 	mismatches, unanswered := s.missingPeers()
-	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(mismatches, func(x agent.SecretMismatch) bool { return isMissing(x.Peer) }) {
+	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(mismatches, func(x agent.Mismatch) bool { return x.Release == "" && isMissing(x.Peer) }) {
 		r := s.discoveryNote()
 		out.Add(r.Code, r.Text)
 	}

@@ -137,8 +137,8 @@ type Agent interface {
 	// HasDuplicate reports whether another node uses this node's identity.
 	HasDuplicate() bool
 
-	// SecretMismatches returns the peers that were recently rejected because they have a different network secret.
-	SecretMismatches() []SecretMismatch
+	// Mismatches returns the peers that were recently rejected because of their network secret or their release.
+	Mismatches() []Mismatch
 
 	// IsDNSError reports whether a contact's error is a failed DNS lookup. Services may not import package net.
 	IsDNSError(err error) bool
@@ -183,9 +183,11 @@ type Seeds struct {
 // Has reports whether a peer is a seed.
 func (s Seeds) Has(p id.PeerID) bool { return slices.Contains(s.Peers, p) }
 
-// SecretMismatch describes a peer that has this network's ID but a different network secret.
-type SecretMismatch struct {
+// Mismatch describes a peer that has this network's ID, but a different network secret or an incompatible release.
+type Mismatch struct {
 	Peer id.PeerID
+	// Release describes the incompatible release and the way to upgrade. It is empty if the secret differs.
+	Release string
 	// Since and Last are the times of the first and the latest rejected handshake.
 	Since, Last time.Time
 	// Times is the number of rejected handshakes.

@@ -9,17 +9,18 @@ import (
 // Versions is the range of protocol versions that a node supports. Both sides of a connection send their range in the
 // hello. Nodes without a common version reject each other, and both report the two ranges.
 //
-// Update [SupportedVersions] as follows:
-//
-//   - Raise Max with the first change after a release that adds a protocol or changes the name, frames or meaning of a
-//     protocol, or the bytes of a collection's snapshot. Members with the same Max compare the hashes of their states.
-//   - Raise Min with a change that breaks interoperation with nodes of the oldest version.
-//
-// A protocol that keeps its name must be understood by nodes of all versions from Min on.
+// Each release has its own Max. Members with the same Max compare the hashes of their states. Min is at most the Max of the
+// previous release, and rises only when a deletion needs it. CONTRIBUTING.md describes how a feature waits for a roll-out.
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 18}
+var SupportedVersions = Versions{Min: 18, Max: 19}
+
+// oldestRelease is the first release that supports SupportedVersions.Min.
+const oldestRelease = "v0.13"
+
+// UpgradeAdvice tells how to upgrade a network whose releases have no version in common.
+const UpgradeAdvice = "back up data in memory with the older command, stop all nodes, and start them with the later release, which opens their stores"
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -151,5 +152,9 @@ func (v Versions) UnknownProtocolError(protocol string, theirs Versions) *link.C
 }
 
 func (v Versions) mismatchDetail(theirs Versions) string {
-	return fmt.Sprintf("the peer speaks %v of mosaik's protocols, this node %v: update the older program", theirs, v)
+	release := "a later release that does not support this one"
+	if theirs.Max < v.Min {
+		release = "a release before " + oldestRelease
+	}
+	return fmt.Sprintf("the peer runs %s (protocol %v; this node has %v): %s", release, theirs, v, UpgradeAdvice)
 }

@@ -233,7 +233,8 @@ var advice = map[status.Code]Advice{
 			"networks, give the port of the right network.",
 	},
 	status.CodeVersionMismatch: {
-		Action: "Update the older program, so that all nodes run the same version.",
+		Action: "Run the same version of the program on all nodes. If the releases of mosaik are too far apart, back up data in memory, " +
+			"stop all nodes, and start them with the later release.",
 	},
 	status.CodeSchemaMismatch: {
 		Action: "Run the same version of the program on all nodes, or use types that are versions of each other.",
