@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -48,38 +47,17 @@ func TestManualSyncTrigger(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
 	n0, n1 := net.Node(0).Discovery(), net.Node(1).Discovery()
-	counts := func(d *discovery.Discovery) [3]int {
-		c := d.Catalog()
-		signed, unsigned := 0, 0
-		//lint:ignore SA1019 The test covers this method.
-		for range c.Signed() {
-			signed++
-		}
-		//lint:ignore SA1019 The test covers this method.
-		for range c.Unsigned() {
-			unsigned++
-		}
-		return [3]int{c.Len(), signed, unsigned}
-	}
-	expect := func(when string, want0, want1 [3]int) {
+	expect := func(when string, want int) {
 		t.Helper()
-		if got := counts(n0); got != want0 {
-			t.Errorf("%s: node 0 counts (all, signed, unsigned) %v, want %v", when, got, want0)
-		}
-		if got := counts(n1); got != want1 {
-			t.Errorf("%s: node 1 counts (all, signed, unsigned) %v, want %v", when, got, want1)
+		if got0, got1 := n0.Catalog().Len(), n1.Catalog().Len(); got0 != want || got1 != want {
+			t.Errorf("%s: the nodes have %d and %d peers, want %d", when, got0, got1, want)
 		}
 	}
-	expect("at first", [3]int{}, [3]int{})
-	//lint:ignore SA1019 The test covers this method.
-	if !n1.Insert(n0.Me()) {
-		t.Fatal("the unsigned entry was rejected")
-	}
-	expect("after an unsigned insert", [3]int{}, [3]int{1, 0, 1})
+	expect("at first", 0)
 	net.WaitUntil("a sync", func() error { // a dial can time out on a busy host
-		return n1.SyncWith(t.Context(), discovery.PeerAddr{ID: net.Node(0).ID()})
+		return n1.SyncWith(t.Context(), net.Node(0).Addr())
 	})
-	expect("after the sync", [3]int{1, 1, 0}, [3]int{1, 1, 0})
+	expect("after the sync", 1)
 }
 
 // discovery: catalog/different_networks_are_isolated

@@ -253,7 +253,7 @@ func (b *bookWriter) collect() []bookEntry {
 	half := min(len(remembered), maxBookPeers/2)
 
 	snap := b.d.Catalog().snap()
-	records := slices.Concat(snap.signed, snap.lost)
+	records := slices.Concat(snap.peers, snap.lost)
 	slices.SortFunc(records, func(x, y *catalog.Record) int { return overlay.CompareDistance(self, x.Entry.Peer, y.Entry.Peer) })
 	var present []bookEntry
 	for _, r := range records[:min(len(records), maxBookPeers)] {

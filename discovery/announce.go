@@ -13,7 +13,7 @@ import (
 
 // Changes to the local entry are rate limited to a burst of announceBurst, then one per announceRefill. Receivers allow
 // slightly more, so they never hold back the updates of a correct node. Changes of groups and tags may be more frequent; see
-// [catalog.Cost]. A receiver that runs v0.10 does hold back frequent changes of tags, and applies the latest once per second.
+// [catalog.Cost].
 const (
 	announceBurst  = contentBurst - 2
 	announceRefill = (contentRefill + 100) * time.Millisecond
@@ -54,9 +54,6 @@ func (le *localEntry) awaitRateLimit(limiter *rate.Limiter, announced *wire.Sign
 	inBurst := limiter.AllowN(time.Now(), catalog.FullCost) // a lower cost must not lengthen the burst
 	if inBurst {
 		return le.d.store.local(), nil
-	}
-	if (nodeAgent{le.d}).HasPeerWithoutRevision() { // such a peer charges the full cost for every change
-		announced = nil
 	}
 	for paid := 1; ; paid++ {
 		err := limiter.Wait(le.d.loopCtx)

@@ -14,7 +14,7 @@ type forwardBudget struct{ left int }
 
 const maxForwarded = 64
 
-// applyUpdate applies an update from a peer, or from the program if from is zero. It returns an error only for an
+// applyUpdate applies an update from a peer, or from [nodeAgent.ApplyEntry] if from is zero. It returns an error only for an
 // invalid signature, which is the sender's fault. Updates that would change nothing are not verified.
 func (d *Discovery) applyUpdate(u wire.Update, from PeerID, r *forwardBudget) (catalog.Outcome, error) {
 	out := catalog.Outcome{Verdict: d.classify(&u)}
@@ -79,7 +79,7 @@ func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget
 	if a := out.After; a != nil && out.Verdict != catalog.Refreshed {
 		p := a.Entry.Peer
 		d.env.Names.Set(p, a.Entry.Name)
-		if b := out.Before; b == nil || b.Signed == nil || b.Entry.Start < a.Entry.Start {
+		if b := out.Before; b == nil || b.Entry.Start < a.Entry.Start {
 			d.host.Supersede(p, transport.Incarnation(a.Entry.Start), milliseconds(out.Forward.Age))
 		}
 		addr := PeerEntry{a.Entry}.Addr()
@@ -103,159 +103,4 @@ func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget
 		}
 	}
 	d.neighbors.broadcast(out.Forward, from)
-}
-
-// FeedResult is the result of [Discovery.Feed].
-//
-// Deprecated: Use [Discovery.Dial] or [Discovery.SyncWith], which return an error.
-type FeedResult uint8
-
-// The results of [Discovery.Feed].
-//
-// Deprecated: See [FeedResult].
-const (
-	// FeedAdded means that the peer was not in the catalog before.
-	FeedAdded FeedResult = iota + 1
-	// FeedUpdated means that the entry replaced an older version.
-	FeedUpdated
-	// FeedKnown means that the catalog already has this version or a newer version.
-	FeedKnown
-	// FeedHeld means that the peer has exceeded its rate limit. The entry is applied later unless a newer version
-	// arrives.
-	FeedHeld
-	// FeedDeparted means that this incarnation of the peer, or a later incarnation, has left the network.
-	FeedDeparted
-	// FeedForeign means that the entry belongs to another network.
-	FeedForeign
-	// FeedFull means that the catalog already holds [Config.MaxPeers] peers.
-	FeedFull
-	// FeedSelf means that the entry belongs to this node.
-	FeedSelf
-	// FeedInvalid means that the value holds no entry, or that discovery is closed.
-	FeedInvalid
-)
-
-var feedNames = [...]string{
-	FeedAdded: "added", FeedUpdated: "updated", FeedKnown: "known", FeedHeld: "held", FeedDeparted: "departed",
-	FeedForeign: "foreign", FeedFull: "full", FeedSelf: "self",
-	FeedInvalid: "invalid",
-}
-
-// String returns the name of the result.
-func (r FeedResult) String() string {
-	if r > 0 && int(r) < len(feedNames) {
-		return feedNames[r]
-	}
-	return "unknown"
-}
-
-// Changed reports whether the catalog changed.
-func (r FeedResult) Changed() bool { return r == FeedAdded || r == FeedUpdated }
-
-var feedResults = map[catalog.Verdict]FeedResult{
-	catalog.Added: FeedAdded, catalog.Updated: FeedUpdated, catalog.Refreshed: FeedKnown, catalog.Held: FeedHeld,
-	catalog.Known: FeedKnown, catalog.Gone: FeedDeparted,
-	catalog.Foreign: FeedForeign, catalog.Full: FeedFull,
-}
-
-// Feed applies a signed entry that the program obtained out of band. The entry is treated like gossip: it is forwarded
-// to the neighbors and causes events. It counts as a heartbeat at the time of the call, regardless of its timestamps.
-// The catalog reflects the entry when Feed returns.
-//
-// Deprecated: Use [Discovery.Dial] or [Discovery.SyncWith], which fetch the entry from its peer.
-func (d *Discovery) Feed(e SignedPeerEntry) FeedResult {
-	if e.s == nil || d.closed() {
-		return FeedInvalid
-	}
-	if e.ID() == d.self && e.s.Network == d.env.Network {
-		return FeedSelf
-	}
-	out, err := d.applyUpdate(wire.Update{Entry: e.s}, PeerID{}, nil)
-	if err != nil {
-		return FeedInvalid
-	}
-	d.store.flush()
-	return feedResults[out.Verdict]
-}
-
-// Insert adds an unsigned entry for a peer that is not in the catalog yet. The entry gives this node the peer's
-// addresses and services. It is not gossiped, and no link is opened because of it. A signed entry replaces it;
-// otherwise it expires after [Config.PurgeAfter].
-//
-// Insert returns false if the entry belongs to this node or to another network, if the peer has a signed entry, or if
-// the catalog already holds [Config.MaxPeers] unsigned entries.
-//
-// Deprecated: Use [Discovery.Dial], which fetches the peer's signed entry and retries until it succeeds.
-func (d *Discovery) Insert(e PeerEntry) bool {
-	if check(e.entry()) != nil || d.closed() {
-		return false
-	}
-	ok := false
-	d.store.change(func(c *catalog.Core, now int64) urgency {
-		before := c.GetUnsigned(e.ID())
-		_, ok = c.Insert(e.entry(), now)
-		if !ok {
-			return flushNone
-		}
-		kind := Discovered
-		if before != nil {
-			kind = Updated
-		}
-		d.store.events = append(d.store.events, Event{Kind: kind, Peer: e.ID(), Entry: e})
-		return flushNow
-	})
-	if ok {
-		d.env.Names.Set(e.ID(), e.Name())
-		d.host.Learn(e.Addr())
-	}
-	return ok
-}
-
-// InsertAddr calls [Discovery.Insert] with an entry that contains only the address.
-//
-// Deprecated: Use [Discovery.Dial].
-func (d *Discovery) InsertAddr(a PeerAddr) bool { return d.Insert(NewEntry(d.env.Network, a)) }
-
-// Remove removes an unsigned entry and reports whether it existed.
-//
-// Deprecated: Add peers with [Discovery.Dial] instead of [Discovery.Insert]. Such peers are removed automatically when
-// they depart.
-func (d *Discovery) Remove(p PeerID) bool {
-	if d.closed() {
-		return false
-	}
-	removed := false
-	d.store.change(func(c *catalog.Core, now int64) urgency {
-		r := c.Remove(p)
-		removed = r != nil
-		if !removed {
-			return flushNone
-		}
-		d.store.departedLocked(r, Removed)
-		return flushNow
-	})
-	return removed
-}
-
-// ClearUnsigned removes all unsigned entries and reports whether there were any.
-//
-// Deprecated: Add peers with [Discovery.Dial] instead of [Discovery.Insert]. Such peers are removed automatically when
-// they depart.
-func (d *Discovery) ClearUnsigned() bool {
-	if d.closed() {
-		return false
-	}
-	removed := false
-	d.store.change(func(c *catalog.Core, now int64) urgency {
-		for _, r := range c.Unsigned() {
-			c.Remove(r.Entry.Peer)
-			d.store.departedLocked(r, Removed)
-			removed = true
-		}
-		if !removed {
-			return flushNone
-		}
-		return flushNow
-	})
-	return removed
 }

@@ -22,11 +22,10 @@ type Catalog struct{ s *snapshot }
 
 // snapshot is the content of a Catalog. Each list is sorted by peer ID.
 type snapshot struct {
-	local    PeerInfo
-	network  id.ID
-	signed   []*catalog.Record
-	unsigned []*catalog.Record
-	lost     []*catalog.Record
+	local   PeerInfo
+	network id.ID
+	peers   []*catalog.Record
+	lost    []*catalog.Record
 	// lostAt holds the time at which each lost peer was lost, in Unix milliseconds.
 	lostAt map[id.PeerID]int64
 	rtt    map[id.PeerID]time.Duration
@@ -34,7 +33,7 @@ type snapshot struct {
 	merged map[id.PeerID]*wire.Entry
 	// fullEntries holds the signed entries that have MaxGroups groups.
 	fullEntries []PeerEntry
-	// entries holds the entries of signed, unsigned and lost, in that order.
+	// entries holds the entries of peers and lost, in that order.
 	entries []*wire.Entry
 	// index is built on first use, and is shared by consecutive snapshots with the same entries.
 	index func() index
@@ -67,24 +66,20 @@ func makeIndex(entries []*wire.Entry) index {
 // newSnapshot returns the content of a catalog. previous is nil for the first snapshot.
 func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.Duration, merged map[id.PeerID]*wire.Entry, previous *snapshot) *snapshot {
 	local := c.Local()
-	s := &snapshot{network: local.Entry.Network, signed: c.Signed(), unsigned: c.Unsigned(), rtt: rtt, merged: merged}
+	s := &snapshot{network: local.Entry.Network, peers: c.Records(), rtt: rtt, merged: merged}
 	if c.NumLost() > 0 {
 		s.splitLost(c)
 	}
-	if maxRTT > 0 {
-		signed, unsigned := s.signed, s.unsigned
-		hidden := func(r *catalog.Record) bool { return rtt[r.Entry.Peer] > maxRTT }
-		if slices.ContainsFunc(signed, hidden) {
-			s.signed = slices.DeleteFunc(slices.Clone(signed), hidden)
-		}
-		s.unsigned = slices.DeleteFunc(slices.Clone(unsigned), hidden)
+	hidden := func(r *catalog.Record) bool { return rtt[r.Entry.Peer] > maxRTT }
+	if maxRTT > 0 && slices.ContainsFunc(s.peers, hidden) {
+		s.peers = slices.DeleteFunc(slices.Clone(s.peers), hidden)
 	}
 	s.local = s.info(local)
-	entries := make([]*wire.Entry, 0, len(s.signed)+len(s.unsigned)+len(s.lost))
-	for _, list := range [][]*catalog.Record{s.signed, s.unsigned, s.lost} {
+	entries := make([]*wire.Entry, 0, len(s.peers)+len(s.lost))
+	for _, list := range [][]*catalog.Record{s.peers, s.lost} {
 		for _, r := range list {
 			entries = append(entries, s.entryOf(r))
-			if r.Signed != nil && hasFullGroups(r.Entry) {
+			if hasFullGroups(r.Entry) {
 				s.fullEntries = append(s.fullEntries, PeerEntry{r.Entry})
 			}
 		}
@@ -107,21 +102,17 @@ func (s *snapshot) entryOf(r *catalog.Record) *wire.Entry {
 
 // recordAt returns the record for a position in s.entries.
 func (s *snapshot) recordAt(i int) *catalog.Record {
-	if i < len(s.signed) {
-		return s.signed[i]
+	if i < len(s.peers) {
+		return s.peers[i]
 	}
-	i -= len(s.signed)
-	if i < len(s.unsigned) {
-		return s.unsigned[i]
-	}
-	return s.lost[i-len(s.unsigned)]
+	return s.lost[i-len(s.peers)]
 }
 
-// splitLost moves the lost peers from s.signed to s.lost.
+// splitLost moves the lost peers from s.peers to s.lost.
 func (s *snapshot) splitLost(c *catalog.Core) {
 	s.lostAt = make(map[id.PeerID]int64, c.NumLost())
-	reached := make([]*catalog.Record, 0, len(s.signed))
-	for _, r := range s.signed {
+	reached := make([]*catalog.Record, 0, len(s.peers))
+	for _, r := range s.peers {
 		if at := c.LostSince(r.Entry.Peer); at != 0 {
 			s.lost = append(s.lost, r)
 			s.lostAt[r.Entry.Peer] = at
@@ -129,13 +120,13 @@ func (s *snapshot) splitLost(c *catalog.Core) {
 			reached = append(reached, r)
 		}
 	}
-	s.signed = reached
+	s.peers = reached
 }
 
 func (s *snapshot) info(r *catalog.Record) PeerInfo {
 	p := r.Entry.Peer
 	rtt, ok := s.rtt[p]
-	return PeerInfo{PeerEntry: PeerEntry{s.entryOf(r)}, rtt: rtt, measured: ok, signed: r.Signed, seenAt: r.LastSeen, lostAt: s.lostAt[p]}
+	return PeerInfo{PeerEntry: PeerEntry{s.entryOf(r)}, rtt: rtt, measured: ok, seenAt: r.LastSeen, lostAt: s.lostAt[p]}
 }
 
 func (c Catalog) snap() *snapshot {
@@ -145,18 +136,8 @@ func (c Catalog) snap() *snapshot {
 	return c.s
 }
 
-// Peers returns all peers, sorted by ID. Unsigned entries, if any, follow the signed entries.
-func (c Catalog) Peers() iter.Seq[PeerInfo] { return c.seq(c.snap().signed, c.snap().unsigned) }
-
-// Signed returns the peers whose entries are signed.
-//
-// Deprecated: Use [Catalog.Peers]. Only the deprecated [Discovery.Insert] creates unsigned entries.
-func (c Catalog) Signed() iter.Seq[PeerInfo] { return c.seq(c.snap().signed) }
-
-// Unsigned returns the peers that are known only from [Discovery.Insert].
-//
-// Deprecated: Add peers with [Discovery.Dial] and list them with [Catalog.Peers].
-func (c Catalog) Unsigned() iter.Seq[PeerInfo] { return c.seq(c.snap().unsigned) }
+// Peers returns all peers, sorted by ID.
+func (c Catalog) Peers() iter.Seq[PeerInfo] { return c.seq(c.snap().peers) }
 
 // All returns this node, followed by its peers.
 func (c Catalog) All() iter.Seq[PeerInfo] {
@@ -214,13 +195,11 @@ func (c Catalog) at(positions []int32) iter.Seq[PeerInfo] {
 	}
 }
 
-func (c Catalog) seq(lists ...[]*catalog.Record) iter.Seq[PeerInfo] {
+func (c Catalog) seq(records []*catalog.Record) iter.Seq[PeerInfo] {
 	return func(yield func(PeerInfo) bool) {
-		for _, list := range lists {
-			for _, r := range list {
-				if !yield(c.s.info(r)) {
-					return
-				}
+		for _, r := range records {
+			if !yield(c.s.info(r)) {
+				return
 			}
 		}
 	}
@@ -232,17 +211,15 @@ func (c Catalog) Get(p PeerID) (PeerInfo, bool) {
 	if c.s != nil && p == s.local.ID() {
 		return s.local, true
 	}
-	for _, list := range [][]*catalog.Record{s.signed, s.unsigned} {
-		at, found := slices.BinarySearchFunc(list, p, func(r *catalog.Record, p PeerID) int { return r.Entry.Peer.Compare(p) })
-		if found {
-			return s.info(list[at]), true
-		}
+	at, found := slices.BinarySearchFunc(s.peers, p, func(r *catalog.Record, p PeerID) int { return r.Entry.Peer.Compare(p) })
+	if !found {
+		return PeerInfo{}, false
 	}
-	return PeerInfo{}, false
+	return s.info(s.peers[at]), true
 }
 
 // Len returns the number of peers, excluding this node.
-func (c Catalog) Len() int { return len(c.snap().signed) + len(c.snap().unsigned) }
+func (c Catalog) Len() int { return len(c.snap().peers) }
 
 // Local returns this node's entry.
 func (c Catalog) Local() PeerInfo { return c.snap().local }

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
 
 // offlineEntry returns the signed entry of a peer that does not run on the simulated network.
-func (sn *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) SignedPeerEntry {
+func (sn *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) *wire.Signed {
 	t.Helper()
 	key := numberedKey(n)
 	e := newEntry(sn.network, PeerAddr{ID: id.PeerIDOf(key), Addrs: []string{"/memory/0"}}, time.Now().UnixMilli())
@@ -17,7 +19,7 @@ func (sn *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) SignedPe
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := e.Sign(key)
+	s, err := e.sign(key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,40 +40,33 @@ func TestCatalog(t *testing.T) {
 		if c.Len() != 0 || len(ids(c.Peers())) != 0 || c.Local().ID() != a.self || c.NetworkID() != w.network {
 			t.Errorf("at first %d peers, local %v", c.Len(), c.Local())
 		}
-		var signed []PeerID
+		var all []PeerID
 		for n := range 5 {
 			s := w.offlineEntry(t, n, "x")
-			signed = append(signed, s.ID())
-			if got := a.Feed(s); got != FeedAdded {
+			all = append(all, s.Peer)
+			if got := a.feed(s); got != catalog.Added {
 				t.Fatalf("entry %d: %v", n, got)
 			}
 		}
-		slices.SortFunc(signed, id.PeerID.Compare)
-		unsigned := NewEntry(w.network, PeerAddr{ID: id.PeerIDOf(numberedKey(99))})
-		if !a.Insert(unsigned) {
-			t.Fatal("an unsigned entry was rejected")
-		}
+		slices.SortFunc(all, id.PeerID.Compare)
 		if c.Len() != 0 {
 			t.Error("a snapshot changed")
 		}
 		c = a.Catalog()
-		all := append(slices.Clone(signed), unsigned.ID())
 		for name, got := range map[string]struct{ have, want []PeerID }{
-			"Peers":    {ids(c.Peers()), all},
-			"Signed":   {ids(c.Signed()), signed},
-			"Unsigned": {ids(c.Unsigned()), all[5:]},
-			"All":      {ids(c.All()), append([]PeerID{a.self}, all...)},
-			"Tagged":   {ids(c.Tagged("x")), signed},
-			"own tag":  {ids(c.Tagged("own")), nil},
-			"Lost":     {ids(c.Lost()), nil},
-			"InGroup":  {ids(c.InGroup(id.Of("g"))), nil},
+			"Peers":   {ids(c.Peers()), all},
+			"All":     {ids(c.All()), append([]PeerID{a.self}, all...)},
+			"Tagged":  {ids(c.Tagged("x")), all},
+			"own tag": {ids(c.Tagged("own")), nil},
+			"Lost":    {ids(c.Lost()), nil},
+			"InGroup": {ids(c.InGroup(id.Of("g"))), nil},
 		} {
 			if !slices.Equal(got.have, got.want) {
 				t.Errorf("%s: %v, want %v", name, got.have, got.want)
 			}
 		}
-		if c.Len() != 6 {
-			t.Errorf("%d peers, want 6", c.Len())
+		if c.Len() != 5 {
+			t.Errorf("%d peers, want 5", c.Len())
 		}
 		for _, p := range all {
 			if got, ok := c.Get(p); !ok || got.ID() != p {
@@ -88,12 +83,8 @@ func TestCatalog(t *testing.T) {
 			_ = p
 			break
 		}
-		p, _ := c.Get(signed[0])
-		if e, ok := p.SignedEntry(); !ok || e.ID() != signed[0] || !p.Signed() {
-			t.Error("the signature is missing")
-		}
-		if u, _ := c.Get(unsigned.ID()); u.Signed() || u.SeenAt().IsZero() {
-			t.Error("an unsigned entry is reported as signed or has no SeenAt time")
+		if p, _ := c.Get(all[0]); p.SeenAt().IsZero() {
+			t.Error("a peer has no SeenAt time")
 		}
 		var zero Catalog
 		if _, ok := zero.Get(a.self); ok || zero.Len() != 0 || len(ids(zero.All())) != 0 || len(ids(zero.InGroup(id.ID{}))) != 0 {
@@ -110,23 +101,23 @@ func TestPeerInfo(t *testing.T) {
 		const ms = time.Millisecond
 		a := w.node()
 		s := w.offlineEntry(t, 1, "x")
-		a.Feed(s)
-		p, _ := a.Catalog().Get(s.ID())
+		a.feed(s)
+		p, _ := a.Catalog().Get(s.Peer)
 		if rtt, known := p.RTT(); known || rtt != 0 || !p.RTTBelow(ms) {
 			t.Errorf("without samples: %v, %v, below 1 ms: %v", rtt, known, p.RTTBelow(ms))
 		}
-		a.ObserveRTT(s.ID(), 150*ms)
-		a.ObserveRTT(s.ID(), -ms)       // negative samples are ignored
+		a.ObserveRTT(s.Peer, 150*ms)
+		a.ObserveRTT(s.Peer, -ms)       // negative samples are ignored
 		a.ObserveRTT(PeerID{9}, 150*ms) // unknown peers are ignored
 		eventually(t, time.Second, "the round-trip time is published", func() bool {
-			p, _ = a.Catalog().Get(s.ID())
+			p, _ = a.Catalog().Get(s.Peer)
 			_, known := p.RTT()
 			return known
 		})
 		if rtt, _ := p.RTT(); rtt != 150*ms || !p.RTTBelow(200*ms) || p.RTTBelow(100*ms) || p.RTTBelow(150*ms) {
 			t.Errorf("after a sample of 150 ms: %v, below 200 %v, below 100 %v", rtt, p.RTTBelow(200*ms), p.RTTBelow(100*ms))
 		}
-		if !p.HasTag("x") || p.ID() != s.ID() || p.NetworkID() != w.network {
+		if !p.HasTag("x") || p.ID() != s.Peer || p.NetworkID() != w.network {
 			t.Errorf("PeerInfo does not expose the entry: %v", p)
 		}
 		if _, lost := p.LostSince(); lost {
@@ -161,23 +152,21 @@ func TestMaxRTT(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{Config: Config{MaxRTT: 100 * time.Millisecond}})
 		s, other := w.offlineEntry(t, 1, "x"), w.offlineEntry(t, 2, "x")
-		a.Feed(s)
-		a.Feed(other)
-		u := NewEntry(w.network, PeerAddr{ID: PeerID{7}})
-		a.Insert(u)
+		a.feed(s)
+		a.feed(other)
 		changed, cancel := a.Watch()
 		defer cancel()
-		a.ObserveRTT(s.ID(), 300*time.Millisecond)
+		a.ObserveRTT(s.Peer, 300*time.Millisecond)
 		<-changed
 		c := a.Catalog()
-		if _, ok := c.Get(s.ID()); ok || c.Len() != 2 || slices.Contains(ids(c.Peers()), s.ID()) || slices.Contains(ids(c.Signed()), s.ID()) || len(ids(c.Tagged("x"))) != 1 {
+		if _, ok := c.Get(s.Peer); ok || c.Len() != 1 || slices.Contains(ids(c.Peers()), s.Peer) || len(ids(c.Tagged("x"))) != 1 {
 			t.Errorf("a peer above MaxRTT is listed: %v", ids(c.Peers()))
 		}
 		for range 40 {
-			a.ObserveRTT(s.ID(), 20*time.Millisecond)
+			a.ObserveRTT(s.Peer, 20*time.Millisecond)
 		}
 		eventually(t, time.Second, "the peer is listed after its round-trip time drops", func() bool {
-			_, ok := a.Catalog().Get(s.ID())
+			_, ok := a.Catalog().Get(s.Peer)
 			return ok
 		})
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
@@ -103,8 +104,8 @@ func TestDepartedPeerIsNotResurrected(t *testing.T) {
 		if witness.sees(leaver) || third.sees(leaver) {
 			t.Errorf("the peer was resurrected: on the witness %v, on the third node %v", witness.sees(leaver), third.sees(leaver))
 		}
-		if got := witness.Feed(leaver.MeSigned()); got != FeedDeparted {
-			t.Errorf("Feed(departed entry) = %v, want departed", got)
+		if got := witness.feed(leaver.signedEntry()); got != catalog.Gone {
+			t.Errorf("feed(departed entry) = %v, want gone", got)
 		}
 		time.Sleep(4 * time.Minute)
 		if n := events.count(func(e Event) bool { return e.Peer == leaver.self }); n != 0 {
@@ -181,13 +182,11 @@ func TestClose(t *testing.T) {
 		}
 		for what, err := range map[string]error{
 			"AddTags": a.AddTags("x"), "RemoveTicket": a.RemoveTicket(id.ID{}), "SyncWith": a.SyncWith(ctx, nodes[1].host.Addr()),
+			"ApplyEntry": a.ApplyEntry(nodes[1].MarshalEntry()),
 		} {
 			if !errors.Is(err, ErrClosed) {
 				t.Errorf("%s after Close: %v", what, err)
 			}
-		}
-		if a.Insert(nodes[1].Me()) || a.Remove(nodes[1].self) || a.ClearUnsigned() || a.Feed(nodes[1].MeSigned()) != FeedInvalid {
-			t.Error("a closed node changes its catalog")
 		}
 		a.ObserveRTT(nodes[1].self, time.Second)
 		if a.Catalog().Len() != 1 || a.Me().ID() != a.self || a.Status().Self.ID != a.self {

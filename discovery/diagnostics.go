@@ -34,11 +34,6 @@ func allOnLoopback(addrs []string) bool {
 	return len(addrs) > 0 && !slices.ContainsFunc(addrs, func(a string) bool { return !onLoopback(a) })
 }
 
-// Strangers returns the peers that have this network's ID but a different network secret.
-//
-// Deprecated: Use the Strangers field of [Discovery.Status].
-func (d *Discovery) Strangers() []StrangerStatus { return d.mismatches.status(time.Now()) }
-
 // Refusal returns the reason why the contact rejected this node, or this node rejected the contact. It is empty if the
 // last attempt succeeded or got no response.
 func (c ContactStatus) Refusal() string {
@@ -47,11 +42,6 @@ func (c ContactStatus) Refusal() string {
 	}
 	return ""
 }
-
-// Misspelt reports whether the DNS lookup of the contact's host name failed.
-//
-// Deprecated: Use [ContactStatus.Problem], or check Err for a [*net.DNSError].
-func (c ContactStatus) Misspelt() bool { return isDNSError(c.Err) }
 
 // IsDNSError implements [agent.Agent].
 func (nodeAgent) IsDNSError(err error) bool { return isDNSError(err) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
 	"github.com/mosaik-go/mosaik/internal/base/monotime"
 	"github.com/mosaik-go/mosaik/internal/base/names"
@@ -121,7 +122,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	}
 	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	d.store = newStore(d, first)
-	d.local = newLocalEntry(d, first.s.Start)
+	d.local = newLocalEntry(d, first.Start)
 	d.neighbors = newNeighborSet(d, rng)
 	d.scores = newScoreboard(d)
 	d.syncs = newSyncer(d)
@@ -169,14 +170,14 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 }
 
 // initialEntry builds and signs the local entry at startup.
-func (d *Discovery) initialEntry() (SignedPeerEntry, error) {
+func (d *Discovery) initialEntry() (*wire.Signed, error) {
 	e := newEntry(d.env.Network, d.localAddr(), int64(d.host.Incarnation()))
 	d.env.Names.Set(d.self, names.Clean(d.env.Name))
 	e, err := e.edit(setName(d.env.Name), addTags(d.env.Tags))
 	if err != nil {
-		return SignedPeerEntry{}, err
+		return nil, err
 	}
-	return e.Sign(d.env.Key)
+	return e.sign(d.env.Key)
 }
 
 // closed reports whether Close or Kill has been called.

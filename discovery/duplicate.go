@@ -49,11 +49,6 @@ func (s *store) duplicateLocked() *DuplicateStatus {
 	return s.duplicate
 }
 
-// Contested reports whether another node uses this node's identity.
-//
-// Deprecated: Check the Duplicate field of [Discovery.Status], or watch for [DuplicateIdentity] events.
-func (d *Discovery) Contested() bool { return nodeAgent{d}.HasDuplicate() }
-
 // HasDuplicate implements [agent.Agent].
 func (na nodeAgent) HasDuplicate() bool {
 	na.store.mu.Lock()

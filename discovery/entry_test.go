@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -30,15 +31,11 @@ func testEntry(t *testing.T) PeerEntry {
 
 func signedBytes(t *testing.T, e PeerEntry) []byte {
 	t.Helper()
-	s, err := e.Sign(entryKey)
+	s, err := e.sign(entryKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := s.MarshalBinary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return raw
+	return s.Append(nil)
 }
 
 // discovery: entry/signed…invalid_signature
@@ -48,8 +45,7 @@ func TestEntryWithInvalidSignature(t *testing.T) {
 	for bit := range 8 {
 		bad := bytes.Clone(raw)
 		bad[len(bad)-1] ^= 1 << bit
-		var s SignedPeerEntry
-		if err := s.UnmarshalBinary(bad); !errors.Is(err, ErrBadSignature) || !s.IsZero() {
+		if s, err := decodeSigned(bad); !errors.Is(err, wire.ErrBadSignature) || s != nil {
 			t.Errorf("bit %d of the last byte flipped: %v", bit, err)
 		}
 	}
@@ -65,8 +61,7 @@ func TestEntryModifiedUnderASignature(t *testing.T) {
 	}
 	raw, forged := signedBytes(t, e), signedBytes(t, other)
 	copy(forged[len(forged)-64:], raw[len(raw)-64:]) // reuse the original signature
-	var s SignedPeerEntry
-	if err := s.UnmarshalBinary(forged); !errors.Is(err, ErrBadSignature) {
+	if _, err := decodeSigned(forged); !errors.Is(err, wire.ErrBadSignature) {
 		t.Errorf("other content with an old signature: %v", err)
 	}
 }
@@ -76,15 +71,15 @@ func TestSignedEntryRoundTrip(t *testing.T) {
 	t.Parallel()
 	e := testEntry(t)
 	raw := signedBytes(t, e)
-	var s SignedPeerEntry
-	if err := s.UnmarshalBinary(raw); err != nil {
+	s, err := decodeSigned(raw)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if !s.Entry().Equal(e) || s.ID() != e.ID() {
-		t.Errorf("got %v, want %v", s.Entry(), e)
+	if got := (PeerEntry{s.Entry}); !got.Equal(e) || got.ID() != e.ID() {
+		t.Errorf("got %v, want %v", got, e)
 	}
-	if again, err := s.MarshalBinary(); err != nil || !bytes.Equal(again, raw) {
-		t.Errorf("the second encoding differs from the first: %v", err)
+	if !bytes.Equal(s.Append(nil), raw) {
+		t.Error("the second encoding differs from the first")
 	}
 }
 
@@ -254,11 +249,11 @@ func TestEntryAccessors(t *testing.T) {
 func TestEntryErrors(t *testing.T) {
 	t.Parallel()
 	e := testEntry(t)
-	if _, err := e.Sign(keyOf(2)); !errors.Is(err, ErrWrongKey) {
-		t.Errorf("signed with another key: %v", err)
+	if _, err := e.sign(keyOf(2)); err == nil {
+		t.Error("signed with another key")
 	}
-	if _, err := e.Sign(nil); !errors.Is(err, ErrWrongKey) {
-		t.Errorf("signed without a key: %v", err)
+	if _, err := e.sign(nil); err == nil {
+		t.Error("signed without a key")
 	}
 	if _, err := e.WithAddr(PeerAddr{ID: PeerID{9}}); !errors.Is(err, ErrPeerIDChanged) {
 		t.Errorf("with another peer's address: %v", err)
@@ -275,17 +270,10 @@ func TestEntryErrors(t *testing.T) {
 	if _, err := e.WithTicket(tickets.Ticket{Data: make([]byte, MaxTicketBytes+1)}); err == nil {
 		t.Error("an oversize ticket was accepted")
 	}
-	var s SignedPeerEntry
-	if _, err := s.MarshalBinary(); err == nil {
-		t.Error("the zero value was marshaled")
-	}
 	for _, raw := range [][]byte{nil, {0}, bytes.Repeat([]byte{0xff}, 100)} {
-		if err := s.UnmarshalBinary(raw); err == nil {
+		if _, err := decodeSigned(raw); err == nil {
 			t.Errorf("%x was unmarshaled", raw)
 		}
-	}
-	if !s.Entry().ID().IsZero() {
-		t.Error("the zero value has a peer ID")
 	}
 	// The zero value is an entry without a peer, and its methods work.
 	var zero PeerEntry

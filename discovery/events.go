@@ -63,8 +63,6 @@ const (
 	Silent
 	// Lost means that a connection broke and redialing failed. The peer may return; see [Catalog.Lost].
 	Lost
-	// Removed means that the program removed an unsigned entry.
-	Removed
 )
 
 // String returns the name of the reason.
@@ -76,8 +74,6 @@ func (r DepartReason) String() string {
 		return "silent"
 	case Lost:
 		return "lost"
-	case Removed:
-		return "removed"
 	default:
 		return ""
 	}

@@ -10,12 +10,12 @@ import (
 func TestEvents(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{Config: Config{EventBacklog: 5}})
-		a.Feed(w.offlineEntry(t, 0)) // before there is a subscriber
+		a.feed(w.offlineEntry(t, 0)) // before there is a subscriber
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		slow, quick := a.Events(ctx), a.Events(context.Background())
 		for n := range 3 {
-			a.Feed(w.offlineEntry(t, n+1))
+			a.feed(w.offlineEntry(t, n+1))
 		}
 		// A second loop resumes where the first loop stopped.
 		var got []PeerID
@@ -33,13 +33,13 @@ func TestEvents(t *testing.T) {
 			}
 		}
 		for n := range 3 {
-			if want := w.offlineEntry(t, n+1).ID(); got[n] != want {
+			if want := w.offlineEntry(t, n+1).Peer; got[n] != want {
 				t.Errorf("event %d is about %v, want %v", n, got[n], want)
 			}
 		}
 		// The slow subscriber receives a Lagged event with the number of dropped events.
 		for n := range 6 {
-			a.Feed(w.offlineEntry(t, n+10))
+			a.feed(w.offlineEntry(t, n+10))
 		}
 		var kinds []string
 		for e := range slow {
@@ -55,7 +55,7 @@ func TestEvents(t *testing.T) {
 			t.Errorf("the slow subscriber got %q", kinds)
 		}
 		// Canceling the context or closing the node stops the sequence, after the buffered events are delivered.
-		a.Feed(w.offlineEntry(t, 30))
+		a.feed(w.offlineEntry(t, 30))
 		cancel()
 		n := 0
 		for range slow {
@@ -134,7 +134,7 @@ func TestEventNames(t *testing.T) {
 			seen[s] = true
 		}
 	}
-	for r := Left; r <= Removed; r++ {
+	for r := Left; r <= Lost; r++ {
 		if s := r.String(); s == "" || seen[s] {
 			t.Errorf("reason %d is called %q", r, s)
 		} else {
@@ -154,7 +154,7 @@ func TestWatch(t *testing.T) {
 		a := w.node()
 		changed, cancel := a.Watch()
 		for n := range 10 {
-			a.Feed(w.offlineEntry(t, n))
+			a.feed(w.offlineEntry(t, n))
 		}
 		<-changed
 		select {
@@ -173,7 +173,7 @@ func TestWatch(t *testing.T) {
 		default:
 		}
 		cancel()
-		a.Feed(w.offlineEntry(t, 77))
+		a.feed(w.offlineEntry(t, 77))
 		select {
 		case <-changed:
 			t.Error("signaled after cancel")

@@ -222,7 +222,7 @@ func (x *exchange) respond(ctx context.Context, open *wire.Open) error {
 // earlyEntries returns the peers whose entries a new node would request. It returns nil for any other initiator.
 func (x *exchange) earlyEntries(open *wire.Open, items []antientropy.Item) (peers []PeerID) {
 	isNew := antientropy.OnlyBucketOf(x.peer, open.Digests) && !x.d.neighbors.isNeighbor(x.peer)
-	if !isNew || x.stream.PeerVersions().Max < transport.VersionEarlyCatalog {
+	if !isNew {
 		return nil
 	}
 	for i := range items {

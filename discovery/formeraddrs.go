@@ -68,7 +68,7 @@ func (d *Discovery) runFormerProbes() {
 
 // updateFormerAddrs applies an event to the list of former addresses.
 func updateFormerAddrs(addrList []formerAddr, e Event, now time.Time) []formerAddr {
-	if e.Kind != Departed && e.Kind != Discovered || e.Reason == Removed {
+	if e.Kind != Departed && e.Kind != Discovered {
 		return addrList
 	}
 	// Ignore loopback addresses, because the registry finds processes on this host.

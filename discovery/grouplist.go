@@ -130,7 +130,7 @@ func (d *Discovery) fetchGroupList(e PeerEntry) bool {
 	if err == nil {
 		err = wirefmt.Decode(body, &list)
 	}
-	if err != nil && link.CodeOf(err) != link.CodeUnknownProtocol { // a node of an earlier release has no more groups
+	if err != nil {
 		d.log.Debug("failed to fetch the groups of a peer", "peer", e.ID(), "err", err)
 		return false
 	}

@@ -26,7 +26,7 @@ func joinGroups(t *testing.T, node *testNode, n int) (groups []id.ID) {
 	return groups
 }
 
-// Peers see all groups of a node, although its gossiped entry keeps the limits of earlier releases.
+// Peers see all groups of a node, although its gossiped entry has at most MaxGroups.
 func TestMoreGroupsThanAnEntryHolds(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
@@ -37,7 +37,7 @@ func TestMoreGroupsThanAnEntryHolds(t *testing.T) {
 		if _, ok := errors.AsType[*LimitError](a.AddGroup(id.Of("one more"), "")); !ok {
 			t.Error("a group beyond the limit was accepted")
 		}
-		gossiped := a.MeSigned().Entry()
+		gossiped := PeerEntry{a.signedEntry().Entry}
 		if len(gossiped.Groups()) != MaxGroups || slices.ContainsFunc(first, func(g id.ID) bool { return !gossiped.HasGroup(g) }) {
 			t.Errorf("the signed entry has %d groups, want exactly the first %d", len(gossiped.Groups()), MaxGroups)
 		}
@@ -65,7 +65,7 @@ func TestMoreGroupsThanAnEntryHolds(t *testing.T) {
 	})
 }
 
-// A node must not bootstrap a group that a peer may have. A node of an earlier release has no further groups.
+// A node must not bootstrap a group that a peer may have.
 func TestPeersWithUnknownGroups(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
@@ -76,7 +76,7 @@ func TestPeersWithUnknownGroups(t *testing.T) {
 		if got := b.PeersWithUnknownGroups(); !slices.Equal(got, []PeerID{a.self}) {
 			t.Errorf("while the peer does not send its list: %v", got)
 		}
-		a.host.Handle(protocolGroups, nil)
+		a.host.Handle(protocolGroups, a.serveGroups)
 		eventually(t, 5*time.Second, "the retry", func() bool { return len(b.PeersWithUnknownGroups()) == 0 })
 	})
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -187,10 +189,20 @@ func (n *testNode) kill() {
 	n.Kill()
 }
 
-// sees reports whether n has a signed entry of o in its catalog.
+// sees reports whether n has o in its catalog.
 func (n *testNode) sees(o *testNode) bool {
-	p, ok := n.Catalog().Get(o.self)
-	return ok && p.Signed()
+	_, ok := n.Catalog().Get(o.self)
+	return ok
+}
+
+// signedEntry returns the entry that n gossips.
+func (n *testNode) signedEntry() *wire.Signed { return n.store.local().Entry }
+
+// feed applies an entry as if it had arrived by gossip, and publishes the result. It returns zero for a bad signature.
+func (n *testNode) feed(s *wire.Signed) catalog.Verdict {
+	out, _ := n.applyUpdate(wire.Update{Entry: s}, PeerID{}, nil)
+	n.store.flush()
+	return out.Verdict
 }
 
 // eventually waits until the condition holds.

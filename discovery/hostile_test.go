@@ -292,9 +292,6 @@ func TestLocalEntryIsNeverReplaced(t *testing.T) {
 		if !victim.Me().Equal(before) {
 			t.Errorf("the local entry changed to %v", victim.Me())
 		}
-		if got := victim.Feed(SignedPeerEntry{stolen}); got != FeedSelf {
-			t.Errorf("Feed = %v, want self", got)
-		}
 		events.waitFor(t, time.Second, DuplicateIdentity, victim)
 		if d := victim.Status().Duplicate; d == nil || d.Start.UnixMilli() != stolen.Start {
 			t.Errorf("status: %+v", d)

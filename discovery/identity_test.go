@@ -95,7 +95,7 @@ func TestOriginalReturnsAfterDuplicateExits(t *testing.T) {
 				}
 				c.end(clone)
 				eventually(t, c.within, "the original is back", isBack)
-				if s := original.Status(); s.Duplicate != nil || original.Contested() {
+				if s := original.Status(); s.Duplicate != nil || original.HasDuplicate() {
 					t.Errorf("the copy is still reported after it exited: %v", s)
 				}
 			})

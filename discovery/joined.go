@@ -119,8 +119,8 @@ func (g *joinedGroups) sorted() []wire.Named {
 	return g.previous
 }
 
-// setGroups lists as many of the groups as an entry can hold. Groups that are listed already stay listed, because nodes
-// of earlier releases see no others.
+// setGroups lists as many of the groups as an entry can hold. Groups that are listed already stay listed, because a peer
+// sees no others until it has fetched the complete list.
 func setGroups(all []wire.Named) edit {
 	return func(e *wire.Entry) bool {
 		free := MaxGroups

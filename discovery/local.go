@@ -52,12 +52,6 @@ func (le *localEntry) announce() { chans.Signal(le.changed) }
 // Me returns this node's entry. On a node with more than 64 groups, it lists a group up to 0.4 s after the node has joined it.
 func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
 
-// MeSigned returns the local entry with its signature.
-//
-// Deprecated: Use [Discovery.Me] to read the entry. To introduce this node to another node, pass its address to that
-// node's [Discovery.Dial].
-func (d *Discovery) MeSigned() SignedPeerEntry { return SignedPeerEntry{d.Catalog().Local().signed} }
-
 // AddTags adds tags to this node's entry. It returns an error if a tag is empty.
 //
 // The following applies to all methods that change the entry. The change is visible in the local catalog when the
@@ -67,11 +61,9 @@ func (d *Discovery) MeSigned() SignedPeerEntry { return SignedPeerEntry{d.Catalo
 // and [ErrClosed] after the node has closed.
 func (d *Discovery) AddTags(names ...string) error {
 	for _, name := range names {
-		clean := input.Setting(name)
-		if clean == "" {
+		if input.Setting(name) == "" {
 			return errors.New("discovery: add tags: a tag is empty")
 		}
-		input.WarnIfNormalized(d.log, "tag", name, clean)
 	}
 	return d.local.update("add tags", addTags(names))
 }
@@ -171,12 +163,12 @@ func (le *localEntry) updateLocked(what string, changes ...edit) error {
 		return nil
 	}
 	le.throttle(after.entry().Update)
-	signed, err := after.Sign(le.d.env.Key)
+	signed, err := after.sign(le.d.env.Key)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
 	le.d.store.change(func(c *catalog.Core, now int64) urgency {
-		c.SetLocal(&catalog.Record{Entry: signed.s.Entry, Signed: signed.s, Heartbeat: c.Local().Heartbeat, LastSeen: now})
+		c.SetLocal(&catalog.Record{Entry: signed.Entry, Signed: signed, Heartbeat: c.Local().Heartbeat, LastSeen: now})
 		if groups != nil {
 			le.d.store.groupLists[le.d.self], le.groups.pending = groups, false
 		}

@@ -151,7 +151,7 @@ func (r *hostRegistry) onExpired(expired []catalog.Expired, before *snapshot) {
 		if hasFullGroups(e) {
 			e = before.merged[e.Peer]
 		}
-		if e == nil || e.Start != x.Entry.Start || x.Signed == nil || x.Exited {
+		if e == nil || e.Start != x.Entry.Start || x.Exited {
 			continue
 		}
 		l := peerInstance{e.Peer, transport.Incarnation(e.Start)}

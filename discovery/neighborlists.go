@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // A node tells its neighbors who its other neighbors are, so that they do not forward its heartbeats to each other. In a
@@ -23,7 +22,7 @@ func (ns *neighborSet) announceNeighbors(now time.Time) {
 	}
 	slices.SortFunc(list, PeerID.Compare)
 	for _, n := range ns.links {
-		if n.stream.PeerVersions().Max < transport.VersionQuietIdle || slices.Equal(n.ours, list) {
+		if slices.Equal(n.ours, list) {
 			continue
 		}
 		queued := ns.send(n, now, list.Append(nil))

@@ -27,16 +27,12 @@ func TestNeighborsDoNotForwardHeartbeats(t *testing.T) {
 	})
 }
 
-// Heartbeats reach the nodes that are not neighbors of their signer, also through released nodes and after a link breaks.
+// Heartbeats reach the nodes that are not neighbors of their signer, also after a link breaks.
 func TestHeartbeatsReachAllNodes(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		o := nodeOptions{Config: heartbeatsOnly}
-		nodes := w.nodes(3, o)
-		o.bootstrap, o.versions = nodes[:1], transport.Versions{Min: 1, Max: transport.VersionQuietIdle - 1}
-		released := w.start(o)
-		nodes = append(nodes, released)
+		nodes := w.nodes(4, nodeOptions{Config: heartbeatsOnly})
 		time.Sleep(time.Minute)
-		for _, other := range []*testNode{nodes[1], released} {
+		for _, other := range []*testNode{nodes[1], nodes[3]} {
 			w.fabric.Block(nodes[0].self, other.self)
 			w.fabric.Block(other.self, nodes[0].self)
 		}
@@ -46,13 +42,6 @@ func TestHeartbeatsReachAllNodes(t *testing.T) {
 				if u, ok := n.store.lookup(other.self); !ok || milliseconds(u.Age) > 16*time.Second {
 					t.Errorf("node %d has no recent heartbeat of node %d", i, j)
 				}
-			}
-		}
-		released.neighbors.mu.Lock()
-		defer released.neighbors.mu.Unlock()
-		for _, n := range released.neighbors.links {
-			if n.theirs != nil {
-				t.Error("a released node received a list of neighbors")
 			}
 		}
 	})

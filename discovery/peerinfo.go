@@ -1,17 +1,12 @@
 package discovery
 
-import (
-	"time"
-
-	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-)
+import "time"
 
 // PeerInfo is a peer's entry together with this node's observations of the peer, as of one [Catalog] snapshot.
 type PeerInfo struct {
 	PeerEntry
 	rtt      time.Duration
 	measured bool
-	signed   *wire.Signed
 	seenAt   int64
 	lostAt   int64
 }
@@ -22,19 +17,6 @@ func (p PeerInfo) RTT() (time.Duration, bool) { return p.rtt, p.measured }
 
 // RTTBelow reports whether the round-trip time is below the limit or unknown.
 func (p PeerInfo) RTTBelow(limit time.Duration) bool { return !p.measured || p.rtt < limit }
-
-// Signed reports whether the peer has signed the entry.
-//
-// Deprecated: Every entry is signed unless the program calls the deprecated [Discovery.Insert]. Use [Discovery.Dial] to
-// add peers.
-func (p PeerInfo) Signed() bool { return p.signed != nil }
-
-// SignedEntry returns the entry with its signature. It returns false if the entry is unsigned.
-//
-// Deprecated: Pass [PeerEntry.Addr] to [Discovery.Dial] on the other node, which then fetches the entry.
-func (p PeerInfo) SignedEntry() (SignedPeerEntry, bool) {
-	return SignedPeerEntry{p.signed}, p.signed != nil
-}
 
 // SeenAt returns the time of the peer's latest known heartbeat or update, according to this node's clock. The value
 // lags by up to about a second.

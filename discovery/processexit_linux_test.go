@@ -142,7 +142,7 @@ func TestLocalMembersWithAnotherSecret(t *testing.T) {
 	})
 }
 
-// The files of earlier releases list no groups. Such a node may be a member unless its entry in the catalog shows otherwise.
+// The file of a node with too many groups lists none. Such a node may be a member unless its entry in the catalog shows otherwise.
 func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 	t.Parallel()
 	server, visitors, child := watchVisitors(t, nodeOptions{})

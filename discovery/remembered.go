@@ -31,7 +31,7 @@ func (na nodeAgent) SetExpectedMembers(group id.ID, members []PeerID) {
 // remember adds expired peers to the contacts, so that the node keeps dialing them. It omits peers on this host whose
 // processes have exited, because the registry lists them again if they restart.
 func (ns *neighborSet) remember(expired []catalog.Expired) {
-	expired = slices.DeleteFunc(expired, func(x catalog.Expired) bool { return x.Signed == nil || x.Exited })
+	expired = slices.DeleteFunc(expired, func(x catalog.Expired) bool { return x.Exited })
 	if len(expired) == 0 || ns.d.cfg.SeekFor < 0 {
 		return
 	}

@@ -79,13 +79,13 @@ func TestMetrics(t *testing.T) {
 			p, _ := a.Catalog().Get(b.self)
 			return p.HasTag("x")
 		})
-		a.Feed(w.node().MeSigned()) // discovered, and never reached
+		a.feed(w.node().signedEntry()) // discovered, and never reached
 		far := newEntry(id.Of("another"), PeerAddr{ID: id.PeerIDOf(numberedKey(1))}, time.Now().UnixMilli())
-		foreign, err := far.Sign(numberedKey(1))
+		foreign, err := far.sign(numberedKey(1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.Feed(foreign)
+		a.feed(foreign)
 		if err := a.SyncWith(context.Background(), b.host.Addr()); err != nil {
 			t.Fatal(err)
 		}

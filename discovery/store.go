@@ -70,7 +70,7 @@ type store struct {
 	warnedAt map[string]time.Time
 }
 
-func newStore(d *Discovery, first SignedPeerEntry) *store {
+func newStore(d *Discovery, first *wire.Signed) *store {
 	s := &store{
 		epoch:   time.Now().Add(-d.env.Elapsed()).UnixMilli(),
 		elapsed: d.env.Elapsed,
@@ -92,7 +92,7 @@ func newStore(d *Discovery, first SignedPeerEntry) *store {
 		rejectedByPeers: make(map[string]uint64),
 		warnedAt:        make(map[string]time.Time),
 	}
-	s.core.SetLocal(&catalog.Record{Entry: first.s.Entry, Signed: first.s, LastSeen: s.now()})
+	s.core.SetLocal(&catalog.Record{Entry: first.Entry, Signed: first, LastSeen: s.now()})
 	s.flushLocked()
 	return s
 }
@@ -165,7 +165,7 @@ func (s *store) flushLocked() {
 	}
 	snap := newSnapshot(s.core, estimates, s.maxRTT, s.mergeGroupListsLocked(), s.current.Load())
 	s.current.Store(snap)
-	s.metrics.catalogSize.set(len(snap.signed) + len(snap.unsigned))
+	s.metrics.catalogSize.set(len(snap.peers))
 	s.metrics.lost.set(len(snap.lost))
 	s.bus.publish(s.events, s.notify)
 	clear(s.events)
@@ -248,9 +248,6 @@ func (s *store) recordOutcomeLocked(out catalog.Outcome) urgency {
 	switch out.Verdict {
 	case catalog.Added:
 		s.discoveredLocked(out.After)
-		if out.Before != nil { // the peer had an unsigned entry
-			s.events[len(s.events)-1].Kind = Updated
-		}
 		return flushSoon
 	case catalog.Updated, catalog.Refreshed:
 		switch {
@@ -288,9 +285,7 @@ func (s *store) departedLocked(r *catalog.Record, reason DepartReason) {
 	p := r.Entry.Peer
 	s.rtt.Remove(p)
 	s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: reason})
-	if reason != Removed {
-		s.metrics.departed.Inc()
-	}
+	s.metrics.departed.Inc()
 }
 
 // items returns the catalog's contents in the form used for anti-entropy.
@@ -319,7 +314,7 @@ func (s *store) local() wire.Update {
 // candidates returns the peers that could become neighbors. It includes lost peers, so that they are redialed.
 func (s *store) candidates() []PeerID {
 	s.mu.Lock()
-	records := s.core.Signed()
+	records := s.core.Records()
 	s.mu.Unlock()
 	out := make([]PeerID, len(records))
 	for i, r := range records {
@@ -328,14 +323,14 @@ func (s *store) candidates() []PeerID {
 	return out
 }
 
-// known reports whether a signed entry of the peer is in the catalog and the peer is not lost.
+// known reports whether the peer is in the catalog and is not lost.
 func (s *store) known(p PeerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Get(p) != nil && s.core.LostSince(p) == 0
 }
 
-// record returns a peer's signed record, even if the peer is lost. It returns nil if there is none.
+// record returns a peer's record, even if the peer is lost. It returns nil if there is none.
 func (s *store) record(p PeerID) *catalog.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -401,7 +396,7 @@ func (s *store) markReachable(p PeerID) (found bool) {
 	return found
 }
 
-// size returns the number of signed peers.
+// size returns the number of peers.
 func (s *store) size() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

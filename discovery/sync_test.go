@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/link"
@@ -35,11 +36,11 @@ func TestSlowNeighborCatchesUp(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, err := e.Sign(key)
+			s, err := e.sign(key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := a.Feed(s); got != FeedAdded {
+			if got := a.feed(s); got != catalog.Added {
 				t.Fatalf("entry %d: %v", n, got)
 			}
 		}
@@ -65,7 +66,7 @@ func TestLargeCatalogs(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			s, err := e.Sign(key)
+			s, err := e.sign(key)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -73,7 +74,7 @@ func TestLargeCatalogs(t *testing.T) {
 			if i >= 350 {
 				into = b
 			}
-			if got := into.Feed(s); got != FeedAdded {
+			if got := into.feed(s); got != catalog.Added {
 				t.Fatalf("entry %d: %v", i, got)
 			}
 		}
@@ -219,8 +220,8 @@ func TestForeignNetworks(t *testing.T) {
 				if err := x.SyncWith(ctx, y.host.Addr()); !errors.Is(err, &link.CloseError{Code: link.CodeDifferentNetwork}) {
 					t.Errorf("across networks: %v", err)
 				}
-				if got := x.Feed(y.MeSigned()); got != FeedForeign {
-					t.Errorf("Feed(foreign entry) = %v, want foreign", got)
+				if got := x.feed(y.signedEntry()); got != catalog.Foreign {
+					t.Errorf("feed(foreign entry) = %v, want foreign", got)
 				}
 			}
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -49,24 +49,20 @@ func TestSubscriptionTriggersCatalogSync(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
-		producer := net.Add(mosaik.WithTags("a", "b", "c"))
-		consumer := net.Add()
+		producer := net.Add()
+		consumer := net.Add(mosaik.WithTags("a", "b", "c"))
 		p := produce[msg](t, producer)
 		c := consume[msg](t, consumer)
 		// The consumer's node gets the producer's entry manually, and the producer's node does not know the consumer's
 		// node.
-		e, err := discovery.NewEntry(producer.NetworkID(), producer.Addr()).WithStreams(p.StreamID())
-		if err != nil {
+		if err := node.Of(consumer).Agent.ApplyEntry(node.Of(producer).Agent.MarshalEntry()); err != nil {
 			t.Fatal(err)
 		}
-		//lint:ignore SA1019 This test checks that an entry added with the deprecated Insert still works.
-		consumer.Discovery().Insert(e)
 		within(t, 10*time.Second, "subscribed", subscribed(c.When()))
 		within(t, 10*time.Second, "subscribed", subscribed(p.When()))
-		net.WaitFor("the entry is signed and has its tags", func() bool {
-			p, ok := consumer.Discovery().Catalog().Get(producer.ID())
-			//lint:ignore SA1019 The signed entry must replace the entry from Insert.
-			return ok && p.Signed() && p.HasTag("a") && p.HasTag("b") && p.HasTag("c")
+		net.WaitFor("the producer's node has the consumer's entry with its tags", func() bool {
+			p, ok := producer.Discovery().Catalog().Get(consumer.ID())
+			return ok && p.HasTag("a") && p.HasTag("b") && p.HasTag("c")
 		})
 		send(t, p, msg{"x"})
 		expect(t, c, msg{"x"})

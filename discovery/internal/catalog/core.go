@@ -13,7 +13,6 @@ package catalog
 import (
 	"bytes"
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
@@ -25,8 +24,7 @@ type Config struct {
 	Self       id.PeerID
 	Network    id.ID
 	PurgeAfter int64
-	// MaxPeers limits the signed records and, separately, the unsigned records. Signed records and tombstones together
-	// are limited to twice this number.
+	// MaxPeers limits the records. Records and tombstones together are limited to twice this number.
 	MaxPeers int
 	// Burst is the number of entry changes that a peer may make at once. After that it may make one change per Refill.
 	Burst  int
@@ -39,12 +37,11 @@ const MinHeartbeatGap = 200
 // Record is the state of a live peer. It is immutable.
 type Record struct {
 	Entry *wire.Entry
-	// Signed is nil for an unsigned entry.
+	// Signed is Entry with its signature.
 	Signed *wire.Signed
 	// Heartbeat is the latest heartbeat of this incarnation, or nil.
 	Heartbeat *wire.Heartbeat
-	// LastSeen is the time of the latest heartbeat or update, according to this node's clock. For an unsigned entry it
-	// is the time of insertion.
+	// LastSeen is the time of the latest heartbeat or update, according to this node's clock.
 	LastSeen int64
 }
 
@@ -110,13 +107,11 @@ type Core struct {
 	numLost       int
 	// held indexes the peers that have a held update.
 	held map[id.PeerID]*peerState
-	// sorted holds the signed records, sorted by peer ID.
+	// sorted holds the records, sorted by peer ID.
 	sorted []*Record
 	// shared is true if sorted was returned to a caller and must be copied before the next write.
 	shared bool
-	// unsigned holds the records added by Insert.
-	unsigned map[id.PeerID]*Record
-	purged   purgedPeers
+	purged purgedPeers
 
 	// expiry is a lower bound for the next expiration.
 	expiry int64
@@ -125,11 +120,10 @@ type Core struct {
 // New returns an empty core.
 func New(cfg Config) *Core {
 	return &Core{
-		cfg:      cfg,
-		peers:    make(map[id.PeerID]*peerState),
-		held:     make(map[id.PeerID]*peerState),
-		unsigned: make(map[id.PeerID]*Record),
-		expiry:   never,
+		cfg:    cfg,
+		peers:  make(map[id.PeerID]*peerState),
+		held:   make(map[id.PeerID]*peerState),
+		expiry: never,
 	}
 }
 
@@ -147,13 +141,13 @@ func (c *Core) LocalUpdate() wire.Update {
 	return wire.Update{Entry: c.local.Signed, Heartbeat: c.local.Heartbeat}
 }
 
-// Len returns the number of signed peers, excluding this node.
+// Len returns the number of peers, excluding this node.
 func (c *Core) Len() int { return len(c.sorted) }
 
 // NumTombstones returns the number of tombstones.
 func (c *Core) NumTombstones() int { return c.numTombstones }
 
-// Get returns the signed record of another peer, or nil.
+// Get returns the record of another peer, or nil.
 func (c *Core) Get(p id.PeerID) *Record {
 	if o := c.peers[p]; o != nil {
 		return o.rec
@@ -179,18 +173,13 @@ func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 	return wire.Update{}, false
 }
 
-// Signed returns the peers' signed records, sorted by peer ID. The core never modifies the returned slice.
-func (c *Core) Signed() []*Record {
+// Records returns the peers' records, sorted by peer ID. The core never modifies the returned slice.
+func (c *Core) Records() []*Record {
 	c.shared = true
 	return c.sorted
 }
 
-// Unsigned returns the unsigned records, sorted by peer ID.
-func (c *Core) Unsigned() []*Record {
-	return slices.SortedFunc(maps.Values(c.unsigned), func(a, b *Record) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
-}
-
-// Each calls fn for every signed record and tombstone that is recent enough to gossip, including this node's record.
+// Each calls fn for every record and tombstone that is recent enough to gossip, including this node's record.
 func (c *Core) Each(now int64, fn func(wire.Update)) {
 	oldest := now - c.cfg.PurgeAfter
 	if c.local != nil {

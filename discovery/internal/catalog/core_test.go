@@ -238,53 +238,6 @@ func TestBounds(t *testing.T) {
 			t.Errorf("%d peers are tracked, %d were rejected", got, full)
 		}
 	})
-	t.Run("unsigned", func(t *testing.T) {
-		c := newCore(few)
-		for n := range byte(3) {
-			if _, ok := c.Insert(entry(peer(n+1), t0, t0).Entry, t0); !ok {
-				t.Fatalf("entry %d was rejected", n)
-			}
-		}
-		if _, ok := c.Insert(entry(peer(9), t0, t0).Entry, t0); ok {
-			t.Error("a fourth entry was accepted")
-		}
-		if _, ok := c.Insert(entry(peer(1), t0, t0+1).Entry, t0); !ok {
-			t.Error("an existing entry was not replaced")
-		}
-	})
-}
-
-func TestUnsigned(t *testing.T) {
-	t.Parallel()
-	c := newCore()
-	p := peer(1)
-	other := entry(p, t0, t0).Entry
-	other.Network = id.Of("another")
-	for what, e := range map[string]*wire.Entry{
-		"this node": entry(self, t0, t0).Entry, "another network": other, "no peer": entry(id.PeerID{}, t0, t0).Entry,
-	} {
-		if _, ok := c.Insert(e, t0); ok {
-			t.Errorf("an entry of %s was accepted", what)
-		}
-	}
-	c.Insert(entry(p, t0, t0).Entry, t0)
-	if c.GetUnsigned(p) == nil || c.Get(p) != nil || c.Len() != 0 || len(c.Unsigned()) != 1 {
-		t.Error("the entry is not stored as unsigned")
-	}
-	if _, yielded := c.Lookup(p, t0); yielded {
-		t.Error("an unsigned entry would be gossiped")
-	}
-	out := c.Apply(entryUpdate(p, t0, t0), t0)
-	if out.Verdict != Added || out.Before == nil || out.Before.Signed != nil || c.GetUnsigned(p) != nil {
-		t.Errorf("the signed entry did not replace the unsigned entry: %+v", out)
-	}
-	if _, ok := c.Insert(entry(p, t0, t0+9).Entry, t0); ok {
-		t.Error("Insert succeeded although a signed entry exists")
-	}
-	c.Insert(entry(peer(2), t0, t0).Entry, t0)
-	if c.Remove(peer(2)) == nil || c.Remove(peer(2)) != nil || c.Remove(p) != nil {
-		t.Error("Remove does not remove exactly the existing unsigned entries")
-	}
 }
 
 func TestExpire(t *testing.T) {
@@ -304,7 +257,6 @@ func TestExpire(t *testing.T) {
 		step{entryUpdate(peer(2), t0, t0), t0, Added},
 		step{heartbeatUpdate(peer(2), t0, t0, t0+10_000), t0 + 10_000, Refreshed},
 		step{aged(departureUpdate(peer(3), t0, t0+2000), 8000), t0 + 10_000, Departed})
-	c.Insert(entry(peer(4), t0, t0).Entry, t0+1000)
 	if c.NextDeadline() > t0+purge+1 {
 		t.Errorf("next deadline is %d, but the first record expires after %d", c.NextDeadline(), t0+purge)
 	}
@@ -314,8 +266,8 @@ func TestExpire(t *testing.T) {
 	if got := dropped(t0 + purge + 1); !slices.Equal(got, []id.PeerID{peer(1)}) {
 		t.Errorf("%v expired, want peer 1", got)
 	}
-	if got := dropped(t0 + 1000 + purge + 1); !slices.Equal(got, []id.PeerID{peer(4)}) {
-		t.Errorf("%v expired, want the unsigned peer 4", got)
+	if got := dropped(t0 + 1000 + purge + 1); got != nil {
+		t.Errorf("%v expired too early", got)
 	}
 	if c.NumTombstones() != 1 {
 		t.Error("the tombstone expired too early")
@@ -355,11 +307,10 @@ func TestTombstoneOutlivesStaleUpdates(t *testing.T) {
 	}
 }
 
-func TestEachSkipsOutdatedAndUnsigned(t *testing.T) {
+func TestEachSkipsOutdated(t *testing.T) {
 	t.Parallel()
 	c := newCore()
 	run(t, c, step{entryUpdate(peer(1), t0, t0), t0, Added}, step{departureUpdate(peer(2), t0, t0+5000), t0 + 5000, Departed})
-	c.Insert(entry(peer(3), t0, t0).Entry, t0)
 	yielded := func(now int64) (out []id.PeerID) {
 		c.Each(now, func(u wire.Update) { out = append(out, u.Peer()) })
 		slices.SortFunc(out, id.PeerID.Compare)
@@ -405,13 +356,13 @@ func TestSnapshotsDoNotChange(t *testing.T) {
 	t.Parallel()
 	c := newCore()
 	run(t, c, step{entryUpdate(peer(5), t0, t0), t0, Added}, step{entryUpdate(peer(7), t0, t0), t0, Added})
-	before := c.Signed()
+	before := c.Records()
 	kept := slices.Clone(before)
 	run(t, c, step{entryUpdate(peer(6), t0, t0), t0, Added}, step{entryUpdate(peer(5), t0, t0+1), t0, Updated}, step{departureUpdate(peer(7), t0, t0), t0, Departed})
 	if !slices.Equal(before, kept) {
 		t.Error("the list changed under its reader")
 	}
-	if now := c.Signed(); len(now) != 2 || now[0].Entry.Peer != peer(5) || now[1].Entry.Peer != peer(6) {
+	if now := c.Records(); len(now) != 2 || now[0].Entry.Peer != peer(5) || now[1].Entry.Peer != peer(6) {
 		t.Errorf("got %d records, want peers 5 and 6", len(now))
 	}
 }

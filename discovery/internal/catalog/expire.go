@@ -3,7 +3,6 @@ package catalog
 import (
 	"slices"
 
-	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -17,7 +16,7 @@ type Expired struct {
 }
 
 // Expire removes the records that have had no heartbeat for PurgeAfter, and the tombstones that are no longer needed.
-// It returns the removed records, including unsigned records, and the peers for which no state remains.
+// It returns the removed records and the peers for which no state remains.
 func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 	if now < c.expiry {
 		return nil, nil
@@ -43,41 +42,6 @@ func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 			forgotten = append(forgotten, p)
 		}
 	}
-	for p, r := range c.unsigned {
-		if now-r.LastSeen > c.cfg.PurgeAfter {
-			delete(c.unsigned, p)
-			dropped = append(dropped, Expired{Record: r})
-		} else {
-			c.expireAfter(r.LastSeen + c.cfg.PurgeAfter)
-		}
-	}
 	slices.SortFunc(dropped, func(a, b Expired) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
 	return dropped, forgotten
-}
-
-// Insert adds an unsigned entry. The entry remains until it is removed, expires or is replaced by a signed entry.
-// Insert returns false if the entry belongs to this node or another network, if the peer has a signed entry, or if
-// there are already MaxPeers unsigned entries.
-func (c *Core) Insert(e *wire.Entry, now int64) (*Record, bool) {
-	p := e.Peer
-	if p == c.cfg.Self || p.IsZero() || e.Network != c.cfg.Network || c.Get(p) != nil {
-		return nil, false
-	}
-	if c.unsigned[p] == nil && len(c.unsigned) >= c.cfg.MaxPeers {
-		return nil, false
-	}
-	r := &Record{Entry: e, LastSeen: now}
-	c.unsigned[p] = r
-	c.expireAfter(now + c.cfg.PurgeAfter)
-	return r, true
-}
-
-// GetUnsigned returns the unsigned record of a peer, or nil.
-func (c *Core) GetUnsigned(p id.PeerID) *Record { return c.unsigned[p] }
-
-// Remove removes an unsigned entry. It returns nil if there was none.
-func (c *Core) Remove(p id.PeerID) *Record {
-	r := c.unsigned[p]
-	delete(c.unsigned, p)
-	return r
 }

@@ -18,7 +18,7 @@ func Cost(before, after *wire.Signed) int {
 	case before == nil:
 		return FullCost
 	case len(after.Groups) > len(before.Groups):
-		return bySize + bySize%2 // v0.10 charges whole tenths of a token
+		return bySize + bySize%2 // peers charge whole tenths of a token, and hold back a sender that pays less
 	case fewTagsDiffer(before.Tags, after.Tags):
 		return bySize
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 )
 
-// A change of tags pays for its bytes, and a new group costs as much as v0.10 charges.
+// A change of tags pays for its bytes, and a new group costs whole tenths of a token.
 func TestCostLimitsBytes(t *testing.T) {
 	t.Parallel()
 	before, tagged, joined := entry(self, t0, t0), entry(self, t0, t0+1, "a"), entry(self, t0, t0+1)

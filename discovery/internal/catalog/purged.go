@@ -8,7 +8,7 @@ import (
 // purgedPeers holds the latest timestamp of each peer whose record or tombstone has expired.
 //
 // The age of an update omits its time in transit. Without this table, an update that is about to expire could circulate
-// forever: each node would accept it, forward it, and purge it before it returns. Nodes that run v0.10 or earlier do that, so the
+// forever: each node would accept it, forward it, and purge it before it returns. The time in transit has no bound, so the
 // table is limited by size instead of time.
 type purgedPeers struct {
 	recent, older map[id.PeerID]int64

@@ -27,7 +27,7 @@
 //	           6 rows       n bucket:varint…  n (prefix[8] start:varint update:varint alive:varint departed:bool check[4] age:varint)…
 //	           7 prefixes   n prefix[8]…  n prefix[8]…          requests entries, and heartbeats alone
 //	           8 done
-//	           9 neighbors  n peer[32]…                         from protocol version 14; they get the sender's heartbeats directly
+//	           9 neighbors  n peer[32]…                         they get the sender's heartbeats directly
 //
 // Signatures are Ed25519 (RFC 8032) over a domain separator, the network ID and the encoded value, so a signature is
 // not valid for another kind of value or another network. The separators are mosaik/discovery/entry/1, …/beat/1 and
