@@ -207,7 +207,7 @@ func WithSecret(secret string) Option {
 		if clean == "" {
 			return fmt.Errorf("WithSecret: the secret is empty: check the file or variable that it comes from")
 		}
-		c.Secret, c.RawSecret = clean, secret
+		c.Secret = clean
 		return nil
 	}
 }

@@ -75,9 +75,6 @@ type Config struct {
 	// AggregateMetrics merges the series of groups and collections.
 	AggregateMetrics bool
 
-	// RawSecret is Secret before normalization. Nodes of earlier versions use this form in their proofs.
-	RawSecret string
-
 	TicketFiles []string // paths of files with tickets for the node's peer entry
 
 	FormerSecrets []string // also accepted from peers during a secret rotation
@@ -208,7 +205,6 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Reach:       cfg.Reach,
 		Listen:      cfg.Listen,
 		Secret:      cfg.Secret,
-		RawSecret:   cfg.RawSecret,
 		Names:       cfg.Names,
 		Logger:      cfg.Logger,
 		Metrics:     cfg.Metrics,

@@ -52,11 +52,10 @@ type Link struct {
 
 // New returns a link on a stream. The caller must call [Link.Run], which also closes the link.
 func New(s transport.Stream, f Frames) *Link {
-	split := s.PeerVersions().Max >= transport.VersionFragments
 	l := &Link{
 		Peer:   s.Peer(),
 		Stream: s,
-		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, SharedBacklog: f.SharedBacklog, Coalesce: f.Coalesce, Split: split}),
+		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, SharedBacklog: f.SharedBacklog, Coalesce: f.Coalesce, Split: true}),
 		In:     link.NewReader(s, f.MaxReceived),
 		Since:  time.Now(),
 		ping:   f.Ping,

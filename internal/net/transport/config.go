@@ -27,9 +27,6 @@ type Config struct {
 	// LoopbackOnly stops the host from dialing other hosts, whose addresses it may learn from peers or remember.
 	LoopbackOnly bool
 
-	// RawSecret is Secret before normalization. Nodes of earlier versions use this form.
-	RawSecret string
-
 	// FormerSecrets lists up to MaxFormerSecrets secrets that are also accepted during a secret rotation. If it
 	// contains [NoSecret], peers without a secret are accepted.
 	FormerSecrets []string

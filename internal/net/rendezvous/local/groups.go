@@ -40,7 +40,7 @@ func (r *Registry) SetGroups(groups iter.Seq[id.ID]) (changed bool) {
 }
 
 // InGroup reports whether the node is in a group. known is false if the file does not list the node's groups, because
-// the node has too many or runs an earlier release.
+// the node has too many.
 func (e Entry) InGroup(group id.ID) (in, known bool) {
 	for prefix := range slices.Chunk(e.groups, groupPrefixSize) {
 		if bytes.Equal(prefix, group[:groupPrefixSize]) {

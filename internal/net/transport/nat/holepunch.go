@@ -26,7 +26,7 @@ import (
 // alternate between attempts. The client also dials the TCP addresses.
 const HolePunchProtocol = "punch/1"
 
-// The acceptor's roles. The last message carries the role in place of an address, where v0.3 ignores it.
+// The acceptor's roles. The last message carries the role in place of an address.
 const (
 	roleClient = "client"
 	roleServer = "server"
@@ -71,8 +71,8 @@ type RelayedConn interface {
 // HolePuncher holds the hole punching state of one relayed connection. The side that dialed the connection calls Run, and
 // the other side calls Serve. The zero value is ready to use.
 type HolePuncher struct {
-	serving   atomic.Bool   // set while Serve handles an attempt
-	exchanges exchangeCount // owned by Run on the dialer; guarded by serving on the acceptor
+	serving atomic.Bool // set while Serve handles an attempt
+	client  bool        // whether the dialer is the QUIC client in the next exchange; owned by Run
 }
 
 // Run attempts a hole punch whenever one is due and there is no direct connection. It returns when c closes, when ctx is
@@ -118,7 +118,7 @@ func (hp *HolePuncher) attempt(ctx context.Context, c RelayedConn) error {
 	defer s.Close()
 	s.SetReadDeadline(time.Now().Add(punchExchangeTimeout))
 	s.SetWriteDeadline(time.Now().Add(punchExchangeTimeout))
-	plan, err := hp.exchanges.propose(s, offeredAddrs(c))
+	plan, err := hp.propose(s, offeredAddrs(c))
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (hp *HolePuncher) Serve(c RelayedConn, s transport.Stream, log *slog.Logger
 	defer hp.serving.Store(false)
 	s.SetReadDeadline(time.Now().Add(punchExchangeTimeout))
 	s.SetWriteDeadline(time.Now().Add(punchExchangeTimeout))
-	plan, err := hp.exchanges.accept(s, offeredAddrs(c))
+	plan, err := acceptPunch(s, offeredAddrs(c))
 	if err != nil {
 		s.Abort(link.CodeOf(err))
 		return
@@ -192,13 +192,8 @@ type punchPlan struct {
 	delay  time.Duration // how long to wait before dialing
 }
 
-// exchangeCount counts the exchanges on a connection that reached their last message. The acceptor is the client in the
-// odd-numbered exchanges. A v0.3 acceptor ignores the role in that message and follows its own count. The dialer must count
-// in the same way, so it does not count attempts that it skipped or that failed before the last message.
-type exchangeCount int
-
 // propose runs the dialer's side of the exchange.
-func (c *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, error) {
+func (hp *HolePuncher) propose(s io.ReadWriter, local []string) (punchPlan, error) {
 	start := time.Now()
 	if err := link.Send(s, &offer{local}); err != nil {
 		return punchPlan{}, err
@@ -207,7 +202,7 @@ func (c *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, err
 	if err := link.Receive(s, maxOfferBytes, &remote); err != nil {
 		return punchPlan{}, err
 	}
-	plan := punchPlan{addrs: remote.addrs, client: *c%2 == 1, delay: time.Since(start) / 2}
+	plan := punchPlan{addrs: remote.addrs, client: hp.client, delay: time.Since(start) / 2}
 	role := roleClient
 	if plan.client {
 		role = roleServer
@@ -215,12 +210,12 @@ func (c *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, err
 	if err := link.Send(s, &offer{[]string{role}}); err != nil {
 		return punchPlan{}, err
 	}
-	*c++
+	hp.client = !hp.client
 	return plan, nil
 }
 
-// accept runs the acceptor's side of the exchange.
-func (c *exchangeCount) accept(s io.ReadWriter, local []string) (punchPlan, error) {
+// acceptPunch runs the acceptor's side of the exchange.
+func acceptPunch(s io.ReadWriter, local []string) (punchPlan, error) {
 	var remote, role offer
 	if err := link.Receive(s, maxOfferBytes, &remote); err != nil {
 		return punchPlan{}, err
@@ -231,10 +226,5 @@ func (c *exchangeCount) accept(s io.ReadWriter, local []string) (punchPlan, erro
 	if err := link.Receive(s, maxOfferBytes, &role); err != nil {
 		return punchPlan{}, err
 	}
-	*c++
-	plan := punchPlan{addrs: remote.addrs, client: *c%2 == 1} // A v0.3 dialer sends no role.
-	if len(role.addrs) > 0 {
-		plan.client = role.addrs[0] == roleClient
-	}
-	return plan, nil
+	return punchPlan{addrs: remote.addrs, client: slices.Contains(role.addrs, roleClient)}, nil
 }

@@ -3,7 +3,6 @@ package nat
 import (
 	"io"
 	"net"
-	"slices"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/internal/net/link"
@@ -38,15 +37,15 @@ func readPunch(messages int) punchSide {
 	}
 }
 
-// The two sides have different roles, which alternate, even after attempts that only the dialer has counted.
+// The two sides have different roles, which alternate, even after attempts that the acceptor has not completed.
 func TestHolePunchRolesAlternate(t *testing.T) {
 	t.Parallel()
 	for _, read := range []int{1, 2} {
-		var dialer, acceptor exchangeCount
+		var dialer HolePuncher
 		exchangePunch(dialer.propose, readPunch(read))
 		var roles []bool
 		for range 2 {
-			a, b := exchangePunch(dialer.propose, acceptor.accept)
+			a, b := exchangePunch(dialer.propose, acceptPunch)
 			roles = append(roles, a)
 			if a == b {
 				t.Errorf("after an attempt that stopped at message %d, both sides have client=%v", read, a)
@@ -55,26 +54,5 @@ func TestHolePunchRolesAlternate(t *testing.T) {
 		if roles[0] == roles[1] {
 			t.Errorf("the roles do not alternate: %v", roles)
 		}
-	}
-}
-
-// In v0.3 the acceptor is the client of the first, third and fifth complete exchange, and no message has a role.
-func TestHolePunchRolesMatchV03(t *testing.T) {
-	t.Parallel()
-	oldDialer := func(s io.ReadWriter, _ []string) (punchPlan, error) {
-		link.Send(s, new(offer))
-		link.Receive(s, maxOfferBytes, new(offer))
-		return punchPlan{}, link.Send(s, new(offer))
-	}
-	var dialer, acceptor exchangeCount
-	var asDialer, asAcceptor []bool
-	for range 3 {
-		exchangePunch(dialer.propose, readPunch(1)) // the acceptor is still busy with the previous attempt
-		a, _ := exchangePunch(dialer.propose, readPunch(2))
-		_, b := exchangePunch(oldDialer, acceptor.accept)
-		asDialer, asAcceptor = append(asDialer, a), append(asAcceptor, b)
-	}
-	if !slices.Equal(asDialer, []bool{false, true, false}) || !slices.Equal(asAcceptor, []bool{true, false, true}) {
-		t.Errorf("client as dialer: %v; as acceptor: %v", asDialer, asAcceptor)
 	}
 }

@@ -22,9 +22,6 @@ func (s *stream) translate(err error) error {
 	}
 	typed := closeError(err)
 	if e, ok := errors.AsType[*network.StreamError](err); ok && e.ErrorCode != 0 {
-		if e.Remote && link.CodeOf(typed) == link.CodeUnknownProtocol {
-			return s.conn.host.cfg.Versions.UnknownProtocolError(s.protocol, s.conn.versions)
-		}
 		return typed
 	}
 	if reason := s.conn.closeReason(); reason != nil {

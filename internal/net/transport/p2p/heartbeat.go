@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
@@ -255,8 +254,8 @@ func (ctl *control) writeLoop() {
 	var remoteAddr remoteAddrTracker
 	due := time.NewTimer(0) // Send the first ping immediately.
 	defer due.Stop()
-	compact := c.activity != nil && c.versions.Max >= transport.VersionQuietIdle
-	if c.circuit != nil && c.versions.Max >= transport.VersionDeferredAcks {
+	compact := c.activity != nil
+	if c.circuit != nil {
 		c.circuit.DeferAcks() // The next ping carries them.
 	}
 	for {

@@ -19,8 +19,6 @@ type pinger struct {
 	network.Stream
 	ctl   *control
 	other *pinger
-	// released omits the round-trip time from pings, as nodes before transport.VersionQuietIdle do.
-	released bool
 
 	delay                atomic.Int64 // in nanoseconds
 	pings, bytes         atomic.Int64
@@ -37,9 +35,6 @@ func (p *pinger) Write(b []byte) (int, error) {
 	if f.kind == framePing {
 		p.pings.Add(1)
 	}
-	if p.released {
-		f.rtt = 0
-	}
 	p.inFlight.Go(func() {
 		time.Sleep(time.Duration(p.delay.Load()))
 		if f.kind == framePong {
@@ -55,8 +50,8 @@ func (p *pinger) Write(b []byte) (int, error) {
 }
 
 // startPingers starts both sides of a TCP connection with a round trip of 80 ms, and lets their pings settle.
-func startPingers(t *testing.T, dialerInterval time.Duration, dialerVersion uint8, setup ...func(*conn)) (dialer, acceptor *pinger) {
-	dialer, acceptor = &pinger{released: dialerVersion < transport.VersionQuietIdle}, new(pinger)
+func startPingers(t *testing.T, dialerInterval time.Duration, setup ...func(*conn)) (dialer, acceptor *pinger) {
+	dialer, acceptor = new(pinger), new(pinger)
 	dialer.other, acceptor.other = acceptor, dialer
 	for p, interval := range map[*pinger]time.Duration{dialer: dialerInterval, acceptor: transport.DefaultHeartbeat} {
 		m, err := newMetrics(nil, "")
@@ -65,7 +60,7 @@ func startPingers(t *testing.T, dialerInterval time.Duration, dialerVersion uint
 		}
 		p.ctl = newControl(&conn{
 			host: &host{pingInterval: interval, metrics: m}, dialed: p == dialer, activity: new(activityConn),
-			versions: transport.Versions{Max: dialerVersion}, done: make(chan struct{}), closeErr: &link.CloseError{Remote: true},
+			done: make(chan struct{}), closeErr: &link.CloseError{Remote: true},
 		}, p)
 		for _, fn := range setup {
 			fn(p.ctl.conn)
@@ -91,23 +86,20 @@ func startPingers(t *testing.T, dialerInterval time.Duration, dialerVersion uint
 func TestAcceptorOmitsRedundantPings(t *testing.T) {
 	const (
 		interval = transport.DefaultHeartbeat
-		current  = transport.VersionQuietIdle
 		rounds   = 30
 	)
 	for name, c := range map[string]struct {
 		dialerInterval time.Duration
-		dialerVersion  uint8
 		traffic        int64 // bytes per interval
 		pings, bytes   int64 // of the acceptor per interval; zero bytes are not checked
 	}{
-		"idle":            {interval, current, 200, 0, 4 + compactPongSize},
-		"faster dialer":   {interval / 2, current, 0, 0, 0},
-		"slower dialer":   {interval * 3 / 2, current, 0, 1, 0},
-		"transfer":        {interval, current, 100_000, 1, 0},
-		"released dialer": {interval, current - 1, 0, 1, 2 * (4 + pingSize)},
+		"idle":          {interval, 200, 0, 4 + compactPongSize},
+		"faster dialer": {interval / 2, 0, 0, 0},
+		"slower dialer": {interval * 3 / 2, 0, 1, 0},
+		"transfer":      {interval, 100_000, 1, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			dialer, acceptor := startPingers(t, c.dialerInterval, c.dialerVersion)
+			dialer, acceptor := startPingers(t, c.dialerInterval)
 			for range rounds {
 				acceptor.ctl.conn.streamBytes.Add(c.traffic)
 				time.Sleep(interval)
@@ -130,7 +122,7 @@ func TestAcceptorOmitsRedundantPings(t *testing.T) {
 // The acceptor measures again if the round trip changes, even if the dialer's pings still arrive on time.
 func TestAcceptorFollowsRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, acceptor := startPingers(t, transport.DefaultHeartbeat, transport.VersionQuietIdle)
+		_, acceptor := startPingers(t, transport.DefaultHeartbeat)
 		for _, delay := range []time.Duration{200 * time.Millisecond, 10 * time.Millisecond} {
 			acceptor.delay.Store(int64(delay))
 			time.Sleep(2 * transport.DefaultHeartbeat)
@@ -144,7 +136,7 @@ func TestAcceptorFollowsRoundTrip(t *testing.T) {
 // The acceptor pings as soon as a ping of the dialer is missing, so that a restarted peer resets the connection.
 func TestAcceptorResumesPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dialer, acceptor := startPingers(t, transport.DefaultHeartbeat, transport.VersionQuietIdle)
+		dialer, acceptor := startPingers(t, transport.DefaultHeartbeat)
 		dialer.delay.Store(int64(time.Minute))
 		time.Sleep(transport.DefaultHeartbeat)
 		if got := acceptor.pings.Load(); got != 1 {
@@ -155,14 +147,14 @@ func TestAcceptorResumesPings(t *testing.T) {
 
 // Jitter makes the acceptor of a connection through or to a relay ping only rarely, but it follows a large change promptly.
 func TestRelayedAcceptorToleratesJitter(t *testing.T) {
-	t.Run("through", func(t *testing.T) { testJitter(t, func(c *conn) { c.circuit = new(circuitConn) }) })
+	t.Run("through", func(t *testing.T) { testJitter(t, func(c *conn) { c.circuit = &circuitConn{Conn: new(relay.Conn)} }) })
 	t.Run("to", func(t *testing.T) { testJitter(t, func(c *conn) { c.recordRead(relay.ServerProtocol) }) })
 }
 
 func testJitter(t *testing.T, setup func(*conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = transport.DefaultHeartbeat
-		_, acceptor := startPingers(t, interval, transport.VersionQuietIdle, setup)
+		_, acceptor := startPingers(t, interval, setup)
 		for i := range 2 * recentRTTIntervals {
 			acceptor.delay.Store(int64(time.Duration(20+i%3*20) * time.Millisecond))
 			time.Sleep(interval)
@@ -190,7 +182,7 @@ func TestCarrierDataReplacesPings(t *testing.T) {
 		"other stream":     {"echo", 200, rounds},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			dialer, _ := startPingers(t, interval, transport.VersionQuietIdle, func(c *conn) {
+			dialer, _ := startPingers(t, interval, func(c *conn) {
 				if c.dialed {
 					c.activity = nil // as over QUIC
 				}

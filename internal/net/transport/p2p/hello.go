@@ -349,13 +349,10 @@ func (ctl *control) initiate() (remote hello, rtt time.Duration, err error) {
 		Purpose: proofPurpose, Network: h.cfg.Network,
 		Initiator: h.self, Acceptor: ctl.conn.peer, NonceI: local.nonce, NonceA: remote.nonce,
 	}
-	offered := h.secrets.offered(ctl.conn.peer, remote.versions)
-	if err := ctl.send(nil, encodeProofs(offered.prove(&hs, handshake.Initiator))); err != nil {
+	if err := ctl.send(nil, encodeProofs(h.credentials.prove(&hs, handshake.Initiator))); err != nil {
 		return remote, 0, err
 	}
-	if _, err = ctl.verify(&hs, offered, handshake.Acceptor); err != nil && link.CodeOf(closeError(err)) == link.CodeBadProof {
-		h.secrets.recordRejection(ctl.conn.peer, remote.versions, offered)
-	}
+	_, err = ctl.verify(&hs, h.credentials, handshake.Acceptor)
 	return remote, rtt, err
 }
 
@@ -374,7 +371,7 @@ func (ctl *control) respond() (remote hello, rtt time.Duration, err error) {
 		Purpose: proofPurpose, Network: h.cfg.Network,
 		Initiator: ctl.conn.peer, Acceptor: h.self, NonceI: remote.nonce, NonceA: local.nonce,
 	}
-	common, err := ctl.verify(&hs, h.secrets.accepted(remote.versions), handshake.Initiator)
+	common, err := ctl.verify(&hs, h.credentials, handshake.Initiator)
 	if err != nil {
 		return remote, 0, err
 	}

@@ -38,7 +38,7 @@ type host struct {
 	heartbeatTimeout time.Duration // a connection that receives nothing for this long is closed
 	self             id.PeerID
 	life             *transport.IncarnationCounter // this node's incarnation
-	secrets          *secrets
+	credentials      credentials
 	log              *slog.Logger
 	logLimiter       *rate.Limiter // limits the log lines that unauthenticated peers can cause
 	acceptLimiter    acceptLimiter
@@ -120,7 +120,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	if h.metrics, err = newMetrics(cfg.Metrics, metric.Label(cfg.NetworkName, cfg.Network)); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
-	h.secrets = newSecrets(&cfg)
+	h.credentials = newCredentials(&cfg)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	if h.stack, err = newStack(cfg, (*gater)(h)); err != nil {
 		h.cancel()

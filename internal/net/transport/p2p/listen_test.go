@@ -209,8 +209,7 @@ func TestBadAddresses(t *testing.T) {
 	eventually(t, "a connection", func() bool {
 		return from.Connect(t.Context(), id.PeerAddr{ID: h.ID(), Addrs: append(bad, h.Addr().Addrs...)}) == nil
 	})
-	// Earlier releases publish a wildcard address if they do not know their addresses. Dialing it would reach the
-	// dialer's own host.
+	// Dialing a wildcard address would reach the dialer's own host.
 	everywhere := strings.Replace(h.Addr().Addrs[0], "127.0.0.1", "0.0.0.0", 1)
 	another := openHost(t, network, "")
 	if err := another.Connect(t.Context(), id.PeerAddr{ID: h.ID(), Addrs: []string{everywhere}}); !errors.Is(err, transport.ErrNoAddress) {

@@ -100,7 +100,7 @@ func (h *host) unusedCircuitsLocked(st *peerState, d time.Duration) (unused []*c
 		return nil // A protected peer keeps at least one connection.
 	}
 	for _, c := range st.usable {
-		if c.circuit == nil || c.versions.Max < transport.VersionIdleCircuits || !c.unusedFor(d) {
+		if c.circuit == nil || !c.unusedFor(d) {
 			continue
 		}
 		if c.dialed || transport.HasRelay(st.addrs) {

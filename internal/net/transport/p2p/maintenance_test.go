@@ -156,15 +156,13 @@ func TestOpenWhilePeerClosesIdleCircuit(t *testing.T) {
 	}
 }
 
-// A protected peer keeps only the relayed connection that is in use, unless it runs an earlier release.
+// A protected peer keeps only the relayed connection that is in use.
 func TestUnusedDuplicateCircuitExpires(t *testing.T) {
 	t.Parallel()
 	h := &host{cfg: transport.Config{Transient: true}}
 	used, unused := &conn{circuit: new(circuitConn), dialed: true}, &conn{circuit: new(circuitConn), dialed: true}
-	used.versions, unused.versions = transport.SupportedVersions, transport.SupportedVersions
 	used.addStream("echo")
-	released := &conn{circuit: new(circuitConn), dialed: true, versions: transport.Versions{Min: 1, Max: transport.VersionIdleCircuits - 1}}
-	st := &peerState{usable: []*conn{used, unused, released}, tags: map[string]bool{"test": true}}
+	st := &peerState{usable: []*conn{used, unused}, tags: map[string]bool{"test": true}}
 	if got := h.unusedCircuitsLocked(st, 0); !slices.Equal(got, []*conn{unused}) {
 		t.Errorf("%d connections have expired, want only the unused one", len(got))
 	}

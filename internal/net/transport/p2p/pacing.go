@@ -9,12 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
 )
 
-const (
-	// pacingVersion is the first protocol version whose nodes acknowledge each paced chunk immediately.
-	pacingVersion = 7
-	// A stream may write relay.PacedChunk bytes per burstInterval without pacing, so that short messages never wait.
-	burstInterval = 20 * time.Millisecond
-)
+// A stream may write relay.PacedChunk bytes per burstInterval without pacing, so that short messages never wait.
+const burstInterval = 20 * time.Millisecond
 
 // burst counts the bytes that a stream has written recently. It is safe for concurrent use.
 type burst struct {
@@ -37,7 +33,7 @@ func (b *burst) add(n int) bool {
 // writeRaw writes to the multiplexer. On a relayed connection, it paces a stream that writes much; see [relay.Conn.Pace].
 func (s *stream) writeRaw(b []byte) (n int, err error) {
 	c := s.conn
-	if c.circuit == nil || c.versions.Max < pacingVersion || s.burst.add(len(b)) || c.circuit.Via() == c.peer {
+	if c.circuit == nil || s.burst.add(len(b)) || c.circuit.Via() == c.peer {
 		return s.writeInTurns(b)
 	}
 	for n < len(b) && err == nil {

@@ -53,9 +53,6 @@ func (t *remoteAddrTracker) check(c *conn) {
 
 // reportAddrChange opens a stream of [nat.AddrChangeProtocol]. If that fails, the peer's periodic attempts find the change.
 func (c *conn) reportAddrChange() {
-	if c.versions.Max < transport.Protocols[nat.AddrChangeProtocol] {
-		return
-	}
 	ctx, cancel := context.WithTimeout(c.host.ctx, openTimeout)
 	defer cancel()
 	s, err := c.open(ctx, nat.AddrChangeProtocol)

@@ -11,7 +11,7 @@ import (
 //	padded    type seq[8] rtt[4] zero[12]
 //	compact   type seq[2] rtt[4]            a pong has no rtt
 //
-// The compact layout requires [transport.VersionQuietIdle], and is not used over QUIC. A restarted process responds to a
+// The compact layout is not used over QUIC. A restarted process responds to a
 // packet of an unknown QUIC connection with a stateless reset only if the packet is larger than that reset.
 const (
 	pingSize        = 1 + 8 + 16
@@ -23,8 +23,7 @@ const (
 type pingFrame struct {
 	kind byte
 	seq  uint64
-	// rtt is the round-trip time that the sender of a ping has measured. It is zero if that is unknown, and always before
-	// transport.VersionQuietIdle.
+	// rtt is the round-trip time that the sender of a ping has measured. It is zero if that is unknown.
 	rtt time.Duration
 }
 

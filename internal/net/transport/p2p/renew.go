@@ -16,7 +16,7 @@ const renewProtocol = "renew/1"
 // needsRenewal reports whether the peer might close the connection as idle before a new stream arrives. The two sides can
 // disagree about the idle time, the protection and each other's relays. Discovery is exempt, because it repeats its requests.
 func (c *conn) needsRenewal(protocol string) bool {
-	if c.circuit == nil || c.versions.Max < transport.VersionIdleCircuits || strings.HasPrefix(protocol, "discovery/") {
+	if c.circuit == nil || strings.HasPrefix(protocol, "discovery/") {
 		return false
 	}
 	return monoNow()-c.lastUsedAt.Load() > int64(c.host.tuning.idleTimeout*3/4)

@@ -214,10 +214,6 @@ func (e *endpoint) handleOpen(number uint64, protocol string) {
 // handleAbort handles the peer's abort of a stream.
 func (e *endpoint) handleAbort(number uint64, code link.Code) {
 	if s := e.streams[number]; s != nil {
-		cause := &link.CloseError{Code: code, Remote: true}
-		if code == link.CodeUnknownProtocol {
-			cause = e.host.cfg.Versions.UnknownProtocolError(s.protocol, e.other.host.cfg.Versions)
-		}
-		s.fail(cause)
+		s.fail(&link.CloseError{Code: code, Remote: true})
 	}
 }
