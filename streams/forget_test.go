@@ -6,26 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestForget(t *testing.T) {
-	for name, at := range map[string]int{"local": 0, "remote": 1, "earlier release": 2} {
+	for name, at := range map[string]int{"local": 0, "remote": 1} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-				net.Add(func(c *node.Config) error {
-					newHost := c.NewHost
-					c.NewHost = func(config transport.Config) (transport.Host, error) {
-						config.Versions = transport.Versions{Min: 1, Max: transport.VersionForget - 1}
-						return newHost(config)
-					}
-					return nil
-				})
-				net.DiscoverAll(t.Context())
 				p, current := produceLatest(t, net.Node(0)), consume[keyedValue](t, net.Node(at), failOnGap(t))
 				within(t, time.Minute, "subscribed", subscribed(p.When()))
 				long := strings.Repeat("k", 100)

@@ -39,8 +39,7 @@ const (
 	//
 	// A new or reconnecting consumer first receives the latest item of each key, even if it has received it before. The
 	// producer retains these items until [Producer.Forget] or Close; see [ErrKeyLimit]. The policy cannot be combined
-	// with [History], and its queues ignore [BufferSize] and [BufferBytes]. A consumer of v0.8 or earlier buffers up to
-	// 128 items that are not replaced.
+	// with [History], and its queues ignore [BufferSize] and [BufferBytes].
 	KeepLatest
 )
 

@@ -12,8 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -97,20 +95,13 @@ func values[T any](t *testing.T, all iter.Seq2[T, error], value func(T) []byte) 
 	}
 }
 
-// overLongLink runs a transfer from senders with a protocol version, and checks the items. It calls each after every item, and
+// overLongLink runs a transfer from senders, and checks the items. It calls each after every item, and
 // returns the share of the link that the last third has used.
-func overLongLink(t *testing.T, senders int, version uint8, x longTransfer, each func(net *testnet.Sim, i int)) (share float64) {
+func overLongLink(t *testing.T, senders int, x longTransfer, each func(net *testnet.Sim, i int)) (share float64) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
 		for i := range senders {
-			net.Add(func(c *node.Config) error {
-				newHost := c.NewHost
-				c.NewHost = func(config transport.Config) (transport.Host, error) {
-					config.Versions = transport.Versions{Min: 1, Max: version}
-					return newHost(config)
-				}
-				return nil
-			})
+			net.Add()
 			net.SetLink(0, i+1, testnet.Link{Delay: delay, Bandwidth: bandwidth})
 		}
 		net.DiscoverAll(t.Context())
@@ -139,28 +130,23 @@ func overLongLink(t *testing.T, senders int, version uint8, x longTransfer, each
 func TestTransfersFillLongLink(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	sent, limit := new(atomic.Int64), []streams.Option{streams.BufferBytes(1 << 20)}
-	const current, earlier = transport.VersionWindows, transport.VersionWindows - 1
 	for name, c := range map[string]struct {
-		x       longTransfer
-		version uint8
-		fills   bool
+		x     longTransfer
+		fills bool
 	}{
-		"stream":                   {stream(sent, nil, nil), current, true},
-		"stream, consumer's bytes": {stream(sent, nil, limit), current, false},
-		"stream, producer's bytes": {stream(sent, limit, nil), current, false},
-		"stream, consumer's items": {stream(sent, nil, []streams.Option{streams.BufferSize(50)}), current, false},
-		"stream, producer's items": {stream(sent, []streams.Option{streams.BufferSize(50)}, nil), current, false},
-		"stream, history":          {stream(sent, []streams.Option{streams.History(1000)}, nil), current, false},
-		"stream, earlier release":  {stream(sent, nil, nil), earlier, false},
-		"call":                     {streamingCall(sent), earlier, true},
-		"scan":                     {scan, current, true},
-		"scan, earlier release":    {scan, earlier, false},
-		"replay":                   {replay, current, true},
-		"replay, earlier release":  {replay, earlier, false},
+		"stream":                   {stream(sent, nil, nil), true},
+		"stream, consumer's bytes": {stream(sent, nil, limit), false},
+		"stream, producer's bytes": {stream(sent, limit, nil), false},
+		"stream, consumer's items": {stream(sent, nil, []streams.Option{streams.BufferSize(50)}), false},
+		"stream, producer's items": {stream(sent, []streams.Option{streams.BufferSize(50)}, nil), false},
+		"stream, history":          {stream(sent, []streams.Option{streams.History(1000)}, nil), false},
+		"call":                     {streamingCall(sent), true},
+		"scan":                     {scan, true},
+		"replay":                   {replay, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if share := overLongLink(t, 1, c.version, c.x, func(*testnet.Sim, int) {}); share > 0.85 != c.fills {
+			if share := overLongLink(t, 1, c.x, func(*testnet.Sim, int) {}); share > 0.85 != c.fills {
 				t.Errorf("it uses %.2f of the link", share)
 			}
 		})
@@ -171,7 +157,7 @@ func TestTransfersFillLongLink(t *testing.T) {
 func TestWindowShrinksForSlowConsumer(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int64
-	overLongLink(t, 1, transport.VersionWindows, streamingCall(&sent), func(_ *testnet.Sim, n int) {
+	overLongLink(t, 1, streamingCall(&sent), func(_ *testnet.Sim, n int) {
 		if n > longItems/2 {
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -188,7 +174,7 @@ func TestReadAheadSurvivesLossOfMember(t *testing.T) {
 	for name, x := range map[string]longTransfer{"scan": scan, "replay": replay} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			overLongLink(t, 3, transport.VersionWindows, x, func(net *testnet.Sim, n int) {
+			overLongLink(t, 3, x, func(net *testnet.Sim, n int) {
 				if member := n / (longItems / 5); n%(longItems/5) == 0 && member <= 3 { // one of them is the client's
 					net.Heal()
 					net.Cut(0, member)
@@ -204,7 +190,7 @@ func TestSenderAdvancesWhileWindowShrinks(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int64
 	last, lastAt := int64(0), 0
-	overLongLink(t, 1, transport.VersionWindows, streamingCall(&sent), func(_ *testnet.Sim, n int) {
+	overLongLink(t, 1, streamingCall(&sent), func(_ *testnet.Sim, n int) {
 		if n > longItems/2 {
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -19,8 +19,7 @@ const linkIdleTimeout = 5 * time.Minute
 // client is the caller's end of a link to a peer that serves functions. It implements peerlink.Handler.
 type client struct {
 	*peerlink.Link
-	svc     *Service
-	version uint8 // highest protocol version of the peer
+	svc *Service
 
 	mu           sync.Mutex          // guards all following fields
 	lastCall     uint64              // number of the most recent call
@@ -47,7 +46,7 @@ type clientBinding struct {
 // openClient returns the client for a new link. The caller holds s.mu.
 func (s *Service) openClient(l *peerlink.Link) *client {
 	l.Control((&wire.Frame{Kind: wire.KindPreface, Network: s.node.Network}).Append)
-	return &client{Link: l, svc: s, version: l.Stream.PeerVersions().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding), lastUsed: time.Now()}
+	return &client{Link: l, svc: s, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding), lastUsed: time.Now()}
 }
 
 // inUse reports whether the link has calls in flight or has been used within linkIdleTimeout.

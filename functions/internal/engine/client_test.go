@@ -22,7 +22,6 @@ import (
 type discardStream struct{ transport.Stream }
 
 func (discardStream) Peer() id.PeerID                  { return id.PeerID{} }
-func (discardStream) PeerVersions() transport.Versions { return transport.Versions{} }
 func (discardStream) Write(b []byte) (int, error)      { return len(b), nil }
 func (discardStream) SetReadDeadline(time.Time) error  { return nil }
 func (discardStream) SetWriteDeadline(time.Time) error { return nil }
@@ -32,7 +31,7 @@ func (discardStream) Abort(link.Code) error            { return nil }
 func TestUnusedBindingsAreEvicted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &client{Link: peerlink.New(discardStream{}, frames), calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding)}
+		c := &client{Link: peerlink.New(discardStream{}, frames), svc: &Service{node: new(node.Node)}, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding)}
 		defer c.Writer.Abort(link.CodeCancelled)
 		startCall := func(i int) (uint64, error) {
 			synctest.Wait() // until the link has sent the earlier calls

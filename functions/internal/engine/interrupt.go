@@ -7,7 +7,6 @@ import (
 )
 
 // interruptedFailure returns the failure of a call that a shutdown has cut short. Callers treat it like a crash of the handler.
-// Releases without wire.DetailUnknown report the code instead.
 func interruptedFailure(code uint64) *wire.Failure {
 	return &wire.Failure{Code: code, Detail: wire.DetailUnknown, Text: "the handler shut down before the call completed"}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Span attributes. The first three are from the OpenTelemetry semantic conventions for RPC.
@@ -71,14 +70,11 @@ func (c *Caller) traceAttemptFailed(ctx context.Context, cand *candidate, err er
 		trace.WithAttributes(peerName.String(c.svc.peerName(cand.peer)), attribute.String("reason", err.Error())))
 }
 
-// propagate adds the trace context to the first frame of a call, in the format that the peer supports.
+// propagate adds the trace context to the first frame of a call.
 func (c *client) propagate(ctx context.Context, f *wire.Frame) {
-	if c.version < transport.VersionTraced {
-		return
-	}
 	switch p := cmp.Or(tracing.Forwarded(ctx), c.svc.node.Tracer.Parent(ctx)); {
 	case p == nil:
-	case p.Baggage != "" && c.version >= transport.VersionBaggage:
+	case p.Baggage != "":
 		f.Kind, f.Parent = wire.KindBaggage, p
 	case p.IsValid():
 		f.Kind, f.Parent = wire.KindTraced, p

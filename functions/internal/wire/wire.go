@@ -58,8 +58,8 @@ const (
 	KindFail                    // h: Call failed with Failure
 	KindClosed                  // h: the node is closing; calls without a response have not started and will not
 	KindUnbind                  // c: removes Binding, which has no calls in flight
-	KindTraced                  // c: KindCall with the trace context Parent; requires transport.VersionTraced
-	KindBaggage                 // c: KindTraced with baggage; requires transport.VersionBaggage
+	KindTraced                  // c: KindCall with the trace context Parent
+	KindBaggage                 // c: KindTraced with baggage
 )
 
 // Frame is a frame of any kind. The method Fields lists the fields that each kind uses.
@@ -92,7 +92,7 @@ type Failure struct {
 }
 
 // DetailUnknown is the Detail of a Failed call whose outcome the handler does not know. The details of errors have odd
-// numbers. Earlier releases report such a failure as the function's error.
+// numbers.
 const DetailUnknown = 2
 
 // codes maps the gRPC status codes to their names.

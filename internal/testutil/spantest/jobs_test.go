@@ -2,15 +2,12 @@ package spantest_test
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -83,29 +80,6 @@ func TestTraceOfLogItem(t *testing.T) {
 		if got := spans.Await(t, ctx, 1, net.Nodes()...); !strings.Contains(got, "append fills") || !strings.Contains(got, "process fills, consumer on 1") {
 			t.Errorf("the trace is\n%s", got)
 		}
-	})
-}
-
-// This test is here because it shares speaksUpTo with the tests of propagation.
-func TestManagedQueueNeedsUpgradedMembers(t *testing.T) {
-	simulated(t, func(t *testing.T, net *testnet.Sim) {
-		q := must(collections.NewPriorityQueue[int, string, int](net.Add(), "jobs"))
-		old := net.Add(speaksUpTo(transport.VersionManagedQueues-1), mosaik.WithName("old-worker"))
-		net.DiscoverAll(t.Context())
-		oldQueue := must(collections.NewPriorityQueue[int, string, int](old, "jobs", collections.Observer()))
-		must(oldQueue.Push(t.Context(), 0, "a", 0))
-
-		_, enqueueErr := q.Enqueue(t.Context(), jobSpec{Key: "b"})
-		_, policyErr := q.SetPolicy(t.Context(), collections.JobPolicy{})
-		poolErr := q.RunPool(t.Context(), collections.Pool{}, func(context.Context, *job) error { return nil })
-		for _, err := range []error{enqueueErr, policyErr, poolErr} {
-			if !errors.Is(err, groups.ErrUnsupportedByMember) || !strings.Contains(err.Error(), "old-worker") {
-				t.Errorf("got %v, want an error that names the member", err)
-			}
-		}
-		check(t, oldQueue.Close())
-		net.WaitFor("the member to leave", func() bool { return len(q.Status().Group.Members) == 1 })
-		must(q.Enqueue(t.Context(), jobSpec{Key: "b"}))
 	})
 }
 

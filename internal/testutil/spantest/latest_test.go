@@ -6,22 +6,19 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// An item that replaces another keeps its own trace context: on the producer's node, on another node, and on a node
-// whose version cannot replace items.
+// An item that replaces another keeps its own trace context: on the producer's node and on another node.
 func TestPropagationUnderKeepLatest(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
 		net.Add(mosaik.WithTracing(spans))
 		net.Add(mosaik.WithTracing(spans))
-		net.Add(mosaik.WithTracing(spans), speaksUpTo(transport.VersionFragments-1))
 		net.DiscoverAll(t.Context())
-		for i, wantItems := range []uint64{1, 1, 129} {
+		for i := range 2 {
 			name := streams.Named(fmt.Sprint("to ", i))
 			out := must(streams.Produce[string](net.Node(0), name, streams.OnLag(streams.KeepLatest)))
 			in := must(streams.Consume[string](net.Node(i), name))
@@ -39,8 +36,8 @@ func TestPropagationUnderKeepLatest(t *testing.T) {
 				}
 				done = item == last
 			}
-			if got := in.Stats().Items; got != wantItems {
-				t.Errorf("the consumer on node %d received %d items, want %d", i, got, wantItems)
+			if got := in.Stats().Items; got != 1 {
+				t.Errorf("the consumer on node %d received %d items, want 1", i, got)
 			}
 		}
 	})

@@ -12,8 +12,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -29,26 +27,13 @@ func withBaggage(ctx context.Context, header string) context.Context {
 	return baggage.ContextWithBaggage(ctx, must(baggage.Parse(header)))
 }
 
-func speaksUpTo(version uint8) mosaik.Option {
-	return func(c *node.Config) error {
-		open := c.NewHost
-		c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-			cfg.Versions = transport.Versions{Min: 1, Max: version}
-			return open(cfg)
-		}
-		return nil
-	}
-}
-
 // Functions and consumers receive the trace id, the sampling decision and the baggage, on the caller's node and on
-// other nodes. A node with the previous protocol version receives everything except the baggage.
+// other nodes.
 func TestPropagation(t *testing.T) {
 	spans, never := spantest.New(), spantest.New(sdk.WithSampler(sdk.NeverSample()))
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
-		const previous = 2
 		net.Add(mosaik.WithTracing(spans))
 		net.Add(mosaik.WithTracing(spans))
-		net.Add(mosaik.WithTracing(spans), speaksUpTo(transport.VersionBaggage-1))
 		net.DiscoverAll(t.Context())
 		for i, receiver := range net.Nodes() {
 			name := fmt.Sprint("to ", i)
@@ -60,9 +45,6 @@ func TestPropagation(t *testing.T) {
 			for _, plain := range []context.Context{sampled, unsampled, t.Context()} {
 				for _, ctx := range []context.Context{plain, withBaggage(plain, "tenant=a%20b")} {
 					want := describe(ctx)
-					if i == previous {
-						want = describe(plain)
-					}
 					before := spans.Len()
 					if got := must(caller.Call(ctx, "")); got != want {
 						t.Errorf("the function on node %d has %s, want %s", i, got, want)

@@ -10,10 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
-	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -79,48 +77,6 @@ func TestThreeNodes(t *testing.T) {
 		const attrs = "db.collection.name=orders db.operation.batch.size=2 db.operation.name=delete db.system.name=mosaik mosaik.commands=1 mosaik.group=map orders"
 		if got := ids.ReplaceAllString(spans.Attributes("delete orders"), ""); got != attrs {
 			t.Errorf("attributes %s\nwant %s", got, attrs)
-		}
-	})
-}
-
-// A node with an earlier protocol version receives no trace context. The trace stops there, but calls still work.
-func TestEarlierVersion(t *testing.T) {
-	t.Parallel()
-	vtime.Run(t, func(t *testing.T) {
-		spans := spantest.New()
-		net := vtime.Net(t, 1, testnet.Nodes(mosaik.WithTracing(spans)))
-		net.Add(speaksUpTo(transport.VersionTraced - 1))
-		net.DiscoverAll(t.Context())
-		_, err := functions.Serve(net.Node(1), "echo", func(_ context.Context, s string) (string, error) { return s, nil })
-		if err != nil {
-			t.Fatal(err)
-		}
-		echo, err := functions.NewCaller[string, string](net.Node(0), "echo")
-		if err != nil {
-			t.Fatal(err)
-		}
-		from, err := streams.Produce[string](net.Node(0), streams.Named("s"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		to, err := streams.Consume[string](net.Node(1), streams.Named("s"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, end := spans.Start(t.Context(), "request")
-		response, err := echo.Call(ctx, "x")
-		if err == nil {
-			err = from.Send(ctx, response)
-		}
-		end()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := to.Recv(t.Context()); err != nil || got != "x" {
-			t.Errorf("received %q, %v", got, err)
-		}
-		if got, want := spans.Await(t, ctx, 3, net.Nodes()...), "request\n  echo, client on 0: handler chosen\n  send s, producer on 0\n"; got != want {
-			t.Errorf("the trace is\n%swant\n%s", got, want)
 		}
 	})
 }

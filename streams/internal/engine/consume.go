@@ -8,7 +8,6 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node/admission"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -189,9 +188,6 @@ func (sub *subscription) request() wire.Subscribe {
 // subscribeRemote sends a subscribe frame to a peer.
 func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	frame := sub.request()
-	if c.Stream.PeerVersions().Max < transport.VersionFragments {
-		frame.Age = 0
-	}
 	c.lastChannel++
 	frame.Channel = c.lastChannel
 	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}

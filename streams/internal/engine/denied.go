@@ -30,7 +30,7 @@ func (s *Service) recordDenial(sink *Sink, consumer id.PeerID) {
 			s.post(func() {
 				delete(s.reasonRequests, key)
 				if err != nil || len(response) == 0 {
-					return // the peer runs an older release, or allows this node again
+					return // the peer is unreachable, or allows this node again
 				}
 				if r := s.refusals[key]; r != nil && r.Code == link.CodeStreamNotAllowed {
 					r.Detail = names.Line(string(response), wire.MaxDetail)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -41,7 +40,7 @@ func (s *Sink) sendFinal() {
 	lagged := maps.Clone(s.lagged)
 	s.fanMu.Unlock()
 	for _, l := range links {
-		if lagged[l.Peer] && l.Stream.PeerVersions().Max >= transport.VersionFragments {
+		if lagged[l.Peer] {
 			l.Control(f.Append)
 		}
 	}

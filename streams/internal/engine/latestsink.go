@@ -10,7 +10,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -20,10 +19,6 @@ import (
 
 // ErrKeyLimit reports that an item would exceed wire.MaxLatestKeys or wire.MaxLatestBytes.
 var ErrKeyLimit = errors.New("key limit reached")
-
-// plainWindow limits the window of a consumer whose node cannot replace items. It is small, because items age in that
-// consumer's buffer.
-var plainWindow = fanout.Limits{Items: 128, Bytes: 128 << 10}
 
 // latestItems holds the latest item of each key of a producer.
 type latestItems struct {
@@ -129,19 +124,11 @@ type latestSender struct {
 	unreported uint64 // replaced items that the consumer has not been told about
 }
 
-// useLatest gives a new subscription the queue for KeepLatest. It returns the window for the accept frame.
-func (ps *producerSide) useLatest(requested wire.Window) wire.Window {
-	window := clampWindow(requested, plainWindow)
-	q := fanout.NewLatestQueue(fanout.Limits{Items: int(window.Items), Bytes: int(window.Bytes)}, ps.channel.Keys)
-	if ps.channel.Local || ps.version >= transport.VersionFragments {
-		q.SendKeys, q.Window = true, fanout.Limits{Items: wire.MaxWindow, Bytes: minPacedBytes}
-	}
+// useLatest gives a new subscription the queue for KeepLatest. The pacer sets its window instead of the consumer.
+func (ps *producerSide) useLatest() {
+	q := fanout.NewLatestQueue(fanout.Limits{Items: wire.MaxWindow, Bytes: minPacedBytes}, ps.channel.Keys)
 	ps.latest, ps.output = &latestSender{LatestQueue: q, pacer: pacer{window: minPacedBytes}}, q
-	return window
 }
-
-// sendsKeys reports whether the consumer replaces items in its own buffer.
-func (ps *producerSide) sendsKeys() bool { return ps.latest != nil && ps.latest.SendKeys }
 
 // putLatest offers an item to the subscription. It has the results of [fanout.LatestQueue.Put].
 func (ps *producerSide) putLatest(r *fanout.Run) (queued, replaced bool) {
@@ -166,10 +153,8 @@ func (ps *producerSide) forget(key string) (full bool) {
 	if ps.stopped {
 		return false
 	}
-	if ps.channel.Local || ps.version >= transport.VersionForget {
-		ps.latest.Forget(key)
-		ps.notifyLocked()
-	}
+	ps.latest.Forget(key)
+	ps.notifyLocked()
 	items, bytes := ps.latest.Queued()
 	return exceedsLatestWindow(fanout.Limits{Items: items, Bytes: bytes})
 }
@@ -186,12 +171,12 @@ func (ps *producerSide) sendForgottenLocked(out *link.Batch) {
 	}
 }
 
-// sendKeysLocked sends the keys of the items in the next data frame, if the consumer replaces items.
+// sendKeysLocked sends the keys of the items in the next data frame under KeepLatest.
 func (ps *producerSide) sendKeysLocked(out *link.Batch, chunks []fanout.Chunk) {
-	if !ps.sendsKeys() {
+	l := ps.latest
+	if l == nil {
 		return
 	}
-	l := ps.latest
 	f := wire.Keys{Channel: ps.number, Replaced: l.unreported, Keys: make([]string, len(chunks))}
 	for i, c := range chunks {
 		f.Keys[i] = c.Run.Key
@@ -201,9 +186,9 @@ func (ps *producerSide) sendKeysLocked(out *link.Batch, chunks []fanout.Chunk) {
 	l.pacer.sent(ps.lastTurn, l.Stats().Sent, l.InFlight())
 }
 
-// paceLocked adjusts the window after a credit, if the consumer replaces items.
+// paceLocked adjusts the window after a credit under KeepLatest.
 func (ps *producerSide) paceLocked() {
-	if l := ps.latest; ps.sendsKeys() {
+	if l := ps.latest; l != nil {
 		l.pacer.acknowledged(time.Now(), ps.consumed.Items)
 		l.Window.Bytes = l.pacer.window
 	}

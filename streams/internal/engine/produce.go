@@ -134,7 +134,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	}
 	ps := newProducerSide(sink, ch, r.sub.Channel, limits, p)
 	if sink.cfg.Policy == fanout.KeepLatest {
-		window = ps.useLatest(window)
+		ps.useLatest()
 	}
 	if r.server != nil && !r.server.register(r, ps) {
 		return
@@ -152,7 +152,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	delete(s.refusals, refusalKey{sink.cfg.Stream, r.peer})
 	s.log.Debug("accepted a consumer", "stream", sink.cfg.Name, "peer", r.peer)
 	if cs := r.local; cs != nil {
-		cs.producer, cs.latest = ps, ps.sendsKeys()
+		cs.producer, cs.latest = ps, ps.latest != nil
 		s.handleAccept(cs, a)
 	}
 	ps.start(a)

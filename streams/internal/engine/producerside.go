@@ -40,7 +40,6 @@ type producerSide struct {
 	filtered bool
 	port     port
 	writer   *link.Writer // nil for a local consumer
-	version  uint8        // highest protocol version of the consumer's node; zero for a local consumer
 	closed   atomic.Bool
 
 	mu              sync.Mutex // guards all following fields
@@ -70,14 +69,12 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, 
 	keys := s.keySet(ch.Keys)
 	queue := s.cfg.Queue
 	queue.Items += s.cfg.History
-	var version uint8
 	var writer *link.Writer
 	if srv, remote := p.(*server); remote {
-		version, writer = srv.Stream.PeerVersions().Max, srv.Writer
+		writer = srv.Writer
 	}
 	ps := &producerSide{
-		version: version, writer: writer,
-		sink: s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
+		sink: s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p, writer: writer,
 		queue: fanout.NewQueue(s.cfg.Policy, queue, window, keys),
 	}
 	ps.output = ps.queue
@@ -316,7 +313,7 @@ func (ps *producerSide) Fill(out *link.Batch) (more bool) {
 	ps.mu.Lock()
 	if a := ps.accept; a != nil {
 		ps.accept = nil
-		if ps.sendsKeys() {
+		if ps.latest != nil {
 			out.Frame(a.AppendLatest)
 		} else {
 			out.Frame(a.Append)

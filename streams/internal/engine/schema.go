@@ -82,7 +82,7 @@ func (s *Service) resolveSchema(sub *subscription) {
 		s.post(func() {
 			sub.syncing = false
 			switch {
-			case !known: // the peer runs an older release, or the producer has stopped; keep the original refusal
+			case !known: // the peer is unreachable, or the producer has stopped; keep the original refusal
 				s.log.Debug("cannot get the item type from a producer", "stream", sub.src.cfg.Name, "peer", sub.peer, "err", err)
 			case err != nil:
 				sub.incompatible, sub.responded = true, true

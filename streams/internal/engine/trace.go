@@ -6,17 +6,12 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// sendTraces sends the trace contexts of the items in the next data frame, in the format that the consumer's node
-// supports.
+// sendTraces sends the trace contexts of the items in the next data frame.
 func (ps *producerSide) sendTraces(out *link.Batch, chunks []fanout.Chunk) {
-	if ps.version < transport.VersionTraced {
-		return
-	}
 	f := wire.Traces{Channel: ps.number}
 	at := 0
 	for _, p := range chunks {
@@ -25,7 +20,7 @@ func (ps *producerSide) sendTraces(out *link.Batch, chunks []fanout.Chunk) {
 		}
 		at += p.To - p.From
 	}
-	f.Baggage = ps.version >= transport.VersionBaggage && slices.ContainsFunc(f.Items, func(t fanout.Trace) bool { return t.Parent.Baggage != "" })
+	f.Baggage = slices.ContainsFunc(f.Items, func(t fanout.Trace) bool { return t.Parent.Baggage != "" })
 	if !f.Baggage {
 		f.Items = slices.DeleteFunc(f.Items, func(t fanout.Trace) bool { return !t.Parent.IsValid() })
 	}

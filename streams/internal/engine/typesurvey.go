@@ -40,16 +40,12 @@ func (ts typeSurvey) merge(other typeSurvey) typeSurvey {
 
 // add records the response of a node. It reports whether the response contains a usable schema.
 func (ts *typeSurvey) add(s *Service, sink *Sink, peer id.PeerID, reported wire.Schema, err error) bool {
-	takesAny := reported == wire.AnyType
-	if errors.Is(err, &link.CloseError{Code: link.CodeUnknownProtocol}) {
-		reported, err = wire.AnyType, nil // an older release, whose items are text by default
-	}
 	switch {
 	case errors.Is(err, ErrNoStream):
 	case err != nil:
 		ts.noResponse = true
 	case reported.Codec == "": // the node does not know the type either
-	case takesAny:
+	case reported == wire.AnyType:
 		ts.acceptsAny = true
 	default:
 		schema, err := sink.fallback.Adopt(reported.Codec, reported.Description)

@@ -145,7 +145,7 @@ func (s *Sink) pollWaiting(ctx context.Context, peer id.PeerID, reports chan<- w
 }
 
 // askWaiting reports whether a node has a consumer that has yet to subscribe. It returns false if the node is
-// unreachable, uses no streams, or runs an older release.
+// unreachable or uses no streams.
 func (s *Sink) askWaiting(ctx context.Context, peer id.PeerID) bool {
 	stream := s.cfg.Stream
 	if peer == s.svc.self {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/flow"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -15,7 +14,7 @@ import (
 
 // newFlow returns the flow control for a subscription over c. It is nil if the window cannot grow.
 func (s *Service) newFlow(c *client, set fanout.Limits) *flow.Window {
-	if c.Stream.PeerVersions().Max < transport.VersionWindows || set.Items > 0 && set.Bytes > 0 {
+	if set.Items > 0 && set.Bytes > 0 {
 		return nil
 	}
 	return s.node.Windows.NewRevocableWindow(func() (time.Duration, bool) { return s.host.RTT(c.Peer) })

@@ -31,8 +31,7 @@ func Single(number uint64, key string, item []byte) *Run {
 // [Single]. An item takes the position of the item that it replaces, so no key starves. It is not safe for concurrent
 // use.
 type LatestQueue struct {
-	Window   Limits // maximum that may be sent without credit
-	SendKeys bool   // the keys are sent too, and count as bytes in flight
+	Window Limits // maximum that may be sent without credit; the keys count as bytes
 
 	filter   map[string]bool // empty if all keys match
 	order    []string        // the keys of items, in the order of sending
@@ -140,10 +139,7 @@ func (q *LatestQueue) Dequeue(dst []Chunk, maxBytes int) ([]Chunk, Batch, bool) 
 		q.order = q.order[1:]
 		q.bytes -= len(r.Buf)
 		q.inFlight.Items++
-		q.inFlight.Bytes += len(r.Buf)
-		if q.SendKeys {
-			q.inFlight.Bytes += len(r.Key)
-		}
+		q.inFlight.Bytes += len(r.Buf) + len(r.Key)
 		b.Last = r.First
 		b.Items++
 		b.Bytes += len(r.Buf)

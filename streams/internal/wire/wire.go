@@ -61,11 +61,10 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	ping                                            keepalive on an idle link
 //	subscribe channel stream:32 fingerprint:32 codec:string window:uvarint bytes:uvarint
 //	          resume:bool [epoch:8 position:uvarint] keys:uvarint key:string…
-//	          [age:uvarint]                         nanoseconds, not zero; requires transport.VersionFragments
+//	          [age:uvarint]                         nanoseconds, not zero
 //	credit    channel items:uvarint bytes:uvarint   totals consumed since the acceptance; the first credit is zero
 //	                                                and confirms the acceptance, after which items are sent
-//	resize    channel window:uvarint bytes:uvarint  replaces the window, within the producer's limits; requires
-//	                                                transport.VersionWindows
+//	resize    channel window:uvarint bytes:uvarint  replaces the window, within the producer's limits
 //	cancel    channel code:uvarint                  closes the subscription
 //
 //	from the producer's node:
@@ -75,14 +74,13 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	data      channel last:uvarint lost:uvarint items
 //	end       channel code:uvarint last:uvarint lost:uvarint detail:string
 //	retry     stream:32                             a rejected subscription may succeed if it is retried
-//	traces    channel (item:uvarint span)…          trace contexts of the items in the next data frame, by index;
-//	                                                requires transport.VersionTraced
-//	baggage   channel (item:uvarint span string)…   traces with baggage; requires transport.VersionBaggage
+//	traces    channel (item:uvarint span)…          trace contexts of the items in the next data frame, by index
+//	baggage   channel (item:uvarint span string)…   traces with baggage
 //	latest    the fields of accept                  accepts under KeepLatest: the window does not apply, and items and
-//	                                                keys are credited on arrival; requires transport.VersionFragments
+//	                                                keys are credited on arrival
 //	keys      channel replaced:uvarint key:string…  precedes each data frame of such a subscription
-//	forget    channel key:string…                   follows the last items of these keys; requires transport.VersionForget
-//	final     stream:32 epoch:8 last:uvarint        the producer closes; requires transport.VersionFragments
+//	forget    channel key:string…                   follows the last items of these keys
+//	final     stream:32 epoch:8 last:uvarint        the producer closes
 //
 // A channel is a uvarint. A string is a uvarint length followed by that many bytes. Items have the same format as
 // strings and extend to the end of the frame. Items are numbered from 1 within an epoch, which lasts from the start of
@@ -118,7 +116,7 @@ type Schema struct {
 }
 
 // AnyType is the schema that a consumer reports if it accepts items of any type. It differs from the schema of strings
-// only in its zero fingerprint. Older nodes ignore the fingerprint and send strings.
+// only in its zero fingerprint.
 var AnyType = Schema{Codec: "postcard/1", Description: "string"}
 
 // Fields implements [wirefmt.Message].

@@ -103,9 +103,8 @@ func (w *watcher) logRejection(r streams.Refusal, producer bool) {
 		if w.negotiating(r) || r.Tries < 2 {
 			return // the consumer will request the producer's type and retry
 		}
-		hint = fmt.Sprintf("; both sides must use the same --format, and this side uses %s", w.format)
-		if w.format == Any {
-			hint = "; if the other program uses an older release, specify the item type with --format"
+		if w.format != Any {
+			hint = fmt.Sprintf("; both sides must use the same --format, and this side uses %s", w.format)
 		}
 	case streams.NoKeys:
 		hint = "; consumers can use --key only if the producer also does"
