@@ -144,8 +144,7 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 // localhost. With reach [LAN], it listens on all interfaces by default. A node that starts without either never dials
 // another host, even if it remembers or learns its address.
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
-	given := network
-	network = input.Setting(given)
+	network = input.Setting(network)
 	if network == "" {
 		return nil, fmt.Errorf("mosaik: open: the network name is empty")
 	}
@@ -216,10 +215,6 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	cfg.Names.Set(self, cfg.Name)
 	if err := configureLogger(&cfg, network, self); err != nil {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
-	}
-	input.WarnIfNormalized(cfg.Logger, "network", given, network)
-	for _, tag := range cfg.Tags {
-		input.WarnIfNormalized(cfg.Logger, "tag", tag, input.Setting(tag))
 	}
 	warnIfSecretOptional(&cfg)
 	cfg.Sources = append(cfg.Sources, sources(&cfg)...)

@@ -2,7 +2,6 @@ package mosaik_test
 
 import (
 	"encoding/binary"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,13 +56,11 @@ func TestSecretIsNormalized(t *testing.T) {
 	})
 }
 
-// Network names, tags and node names are normalized. The node logs a warning because nodes of earlier versions do not
-// normalize them.
+// Network names, tags and node names are normalized.
 func TestNamesAreNormalized(t *testing.T) {
 	t.Parallel()
 	for how, text := range encodings("café orders") {
-		var log syncBuffer
-		net := openUnregistered(t, text, mosaik.WithTags(text), mosaik.WithName(text), mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		net := openUnregistered(t, text, mosaik.WithTags(text), mosaik.WithName(text))
 		if net.NetworkID() != id.Of("café orders") {
 			t.Errorf("%s: %q is another network", how, text)
 		}
@@ -72,9 +69,6 @@ func TestNamesAreNormalized(t *testing.T) {
 			t.Errorf("%s: %q: the entry is %v, tag %q", how, text, me, me.NameOf(me.Tags()[0]))
 		}
 		net.Close()
-		if warned := strings.Count(log.String(), "nodes of earlier versions"); warned != 0 && how == "as it is" || warned != 2 && how != "as it is" {
-			t.Errorf("%s: %d warnings: %s", how, warned, &log)
-		}
 	}
 	if net, err := mosaik.New(t.Context(), " \n", mosaik.WithoutRegistry()); err == nil {
 		net.Close()

@@ -32,7 +32,7 @@ func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Cal
 	if err != nil {
 		return nil, err
 	}
-	if name, err = normalizeName(net, name); err != nil {
+	if name, err = normalizeName(name); err != nil {
 		return nil, err
 	}
 	c := &Caller[Q, R]{name: name, opts: o}

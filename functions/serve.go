@@ -121,7 +121,7 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 	if err != nil {
 		return nil, err
 	}
-	if name, err = normalizeName(net, name); err != nil {
+	if name, err = normalizeName(name); err != nil {
 		return nil, err
 	}
 	requests, err := codec.For[Q]()
@@ -173,12 +173,11 @@ func startHandler(net *mosaik.Network, name string, o *options, cfg engine.Handl
 }
 
 // normalizeName returns the normalized name of a function. It fails if the result is empty.
-func normalizeName(net *mosaik.Network, name string) (string, error) {
+func normalizeName(name string) (string, error) {
 	clean := input.Text(name)
 	if clean == "" {
 		return "", errors.New("functions: the name is empty")
 	}
-	input.WarnIfNormalized(node.Of(net).Logger, "function", name, clean)
 	return clean, nil
 }
 

@@ -28,7 +28,7 @@ func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, re
 	if err != nil {
 		return nil, err
 	}
-	if name, err = normalizeName(net, name); err != nil {
+	if name, err = normalizeName(name); err != nil {
 		return nil, err
 	}
 	return startHandler(net, name, o, engine.HandlerConfig{

@@ -37,7 +37,6 @@ func openStream[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	}
 	out.name = input.Text(s.name)
 	out.label = names.Clean(out.name)
-	input.WarnIfNormalized(node.Of(net).Logger, "stream", s.name, out.name)
 	if out.name == "" {
 		t := reflect.TypeFor[T]()
 		out.name, out.label = typeName(t), names.Clean(t.String())

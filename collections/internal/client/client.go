@@ -22,7 +22,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -71,7 +70,6 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPa
 	if err != nil {
 		return nil, c.OpenError(err)
 	}
-	input.WarnIfNormalized(n.Logger, k.Name, o.RawName, o.Name)
 	cl := &Client{
 		Collection: c, clients: clients, passive: o.Passive, logger: c.NewLogger(),
 	}

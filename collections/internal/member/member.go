@@ -83,7 +83,6 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	if err != nil {
 		return nil, c.OpenError(err)
 	}
-	input.WarnIfNormalized(node.Of(net).Logger, k.Name, o.RawName, c.Name)
 
 	c.inspect(func(m *stateMachine) {
 		c.instance, coll.Local = m.instance, &m.instance.Local // all handles share the instance of the first handle
