@@ -42,7 +42,7 @@
 //
 //   - [InspectStore] describes the stored groups.
 //   - [BackupStore] writes a backup of one group, and [SalvageStore] does so even if some [Parts] are damaged.
-//   - [RestoreAll] writes the groups of a backup into the store. It replaces the deprecated [RestoreStore].
+//   - [RestoreAll] writes the groups of a backup into the store.
 //   - [RecoverStore] makes the node the only voter of a group whose other voters are permanently lost.
 //   - [DeleteStored] deletes a group.
 //

@@ -68,11 +68,6 @@ func (k Key) FormerlyUnnormalized(old Key) Key {
 	return k.Formerly(old)
 }
 
-// FormerlySpelled is like [Key.Formerly] for an old key that was derived from the same name without normalization.
-//
-// Deprecated: Use [Key.FormerlyUnnormalized].
-func (k Key) FormerlySpelled(old Key) Key { return k.FormerlyUnnormalized(old) }
-
 // Changing returns the transitional key for rotating the secret of a running group from k to next. The group keeps its
 // id, its members and its data, and accepts peers that know either secret. Do a rolling restart with this key, and then
 // a second rolling restart with the key from [Key.Changed]:

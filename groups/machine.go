@@ -85,15 +85,8 @@ type Historian interface {
 	Continue(history string, from []Ancestor)
 }
 
-const (
-	// MaxLineage is the maximum number of ancestors that a history records. The oldest ancestors are dropped.
-	MaxLineage = 64
-
-	// LineageMost equals [MaxLineage].
-	//
-	// Deprecated: Use [MaxLineage].
-	LineageMost = MaxLineage
-)
+// MaxLineage is the maximum number of ancestors that a history records. The oldest ancestors are dropped.
+const MaxLineage = 64
 
 var _ = [1]struct{}{}[MaxLineage-wire.MaxParents] // fails to compile if the two limits differ
 

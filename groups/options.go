@@ -235,11 +235,6 @@ func BootstrapAlone() Option {
 	}
 }
 
-// FoundAlone lets this member bootstrap the group even if the group may already exist.
-//
-// Deprecated: Use [BootstrapAlone].
-func FoundAlone() Option { return BootstrapAlone() }
-
 // Retention configures log compaction and snapshot transfer. It applies only if the state machine is a [Snapshotter]. A
 // zero field selects its default. The settings are local to each member, but the leader's settings decide when
 // snapshots are taken, so use the same values on all members.
@@ -275,16 +270,6 @@ type Retention struct {
 	// Chunk is the chunk size in bytes for snapshot transfers while this member is the leader. The fetching member
 	// holds up to 32 chunks in memory. The default is 1 MiB, and the maximum is 4 MiB.
 	Chunk int
-
-	// Most is used if MaxEntries is zero.
-	//
-	// Deprecated: Use MaxEntries.
-	Most int
-
-	// MostBytes is used if MaxBytes is zero.
-	//
-	// Deprecated: Use MaxBytes.
-	MostBytes int64
 }
 
 // Defaults of Retention.
@@ -294,13 +279,12 @@ const (
 	defaultMaxLogBytes   = 128 << 20
 )
 
-// withDefaults returns r with its zero fields set to their defaults. It folds the deprecated fields into their
-// replacements, so that equivalent settings compare equal.
+// withDefaults returns r with its zero fields set to their defaults.
 func (r Retention) withDefaults() Retention {
 	return Retention{
 		Keep:       cmp.Or(r.Keep, defaultKeep),
-		MaxEntries: cmp.Or(r.MaxEntries, r.Most, max(defaultMaxLogEntries, r.Keep)),
-		MaxBytes:   cmp.Or(r.MaxBytes, r.MostBytes, defaultMaxLogBytes),
+		MaxEntries: cmp.Or(r.MaxEntries, max(defaultMaxLogEntries, r.Keep)),
+		MaxBytes:   cmp.Or(r.MaxBytes, defaultMaxLogBytes),
 		Chunk:      cmp.Or(r.Chunk, 1<<20),
 	}
 }

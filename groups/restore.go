@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
+	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 	"github.com/mosaik-go/mosaik/internal/node/restoring"
 )
 
@@ -120,7 +121,8 @@ func (o *RestoreOptions) selection(m *backup.Manifest) (restoring.Groups, error)
 	return selected, nil
 }
 
-// BackupIn returns a source that reads one group of the backup at path; see [backup.Open] and [backup.Manifest.Find]. The group
+// BackupIn returns a source that reads one group of the backup at path; see [backup.Open] and [backup.Manifest.Find]. An empty
+// group selects the only group, as in a file that [Group.Backup] has written. The backup need not exist on every node, and the group
 // that starts from it may have another name. As with [RestoreAll], the holders of a collection's locks and jobs lose their leases.
 func BackupIn(path, group string) Source {
 	s := BackupFrom(func(context.Context) (io.ReadCloser, error) {
@@ -128,7 +130,11 @@ func BackupIn(path, group string) Source {
 		if err != nil {
 			return nil, err
 		}
-		if _, err := r.SkipTo(group); err != nil {
+		name := group
+		if m := r.Manifest(); name == "" && len(m.Groups) == 1 && len(m.Earlier) == 0 {
+			name = m.Groups[0].ID.String()
+		}
+		if _, err := r.SkipTo(name); err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
 		return r, nil
@@ -137,28 +143,19 @@ func BackupIn(path, group string) Source {
 	return s
 }
 
-// RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
-// contains the group. When the node starts and joins the group, the group is bootstrapped from the backup, as with
-// [StartFrom], without waiting for earlier members that are unreachable. If the group exists on reachable nodes, the node
-// joins it and discards the backup. If [ExpectMembers] is greater than 1, restore the backup on all nodes, or at least on a
-// quorum.
-//
-// If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
-// After a crash, repeat or abandon the restore as with [RestoreAll].
-//
-// Deprecated: Use [RestoreAll] with [backup.Open], which also reads the file of a single group. To start a group with another id
-// or from a stream, use [StartFrom] with [BackupIn] or [BackupFrom]. With RestoreStore, the leases in the backup of a collection
-// stay valid, and fencing tokens are not raised.
-func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
+func init() { storerestore.Group = restoreGroup }
+
+// restoreGroup implements [storerestore.Group].
+func restoreGroup(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (storerestore.Info, error) {
 	const op = "groups: restore backup"
 	in, err := format.NewReader(format.Cancelable(ctx, r))
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
+		return storerestore.Info{}, fmt.Errorf("%s: %w", op, err)
 	}
 	group = cmp.Or(group, in.Header.Group)
 	txn, err := beginRestore(store, restoring.Groups{group: names.Clean(in.Header.Name)})
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
+		return storerestore.Info{}, fmt.Errorf("%s: %w", op, err)
 	}
 	var all []BackupInfo
 	err = txn.stage(ctx, group, in, r)
@@ -166,9 +163,9 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 		all, err = txn.commit()
 	}
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", op, errors.Join(err, txn.abort()))
+		return storerestore.Info{}, fmt.Errorf("%s: %w", op, errors.Join(err, txn.abort()))
 	}
-	return all[0], nil
+	return storerestore.Info{Group: all[0].Group, Index: uint64(all[0].Index), Taken: all[0].Taken}, nil
 }
 
 // stagedRestore is a verified backup in a store that had no data of its group. It has no effect until it is committed.

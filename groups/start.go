@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -30,15 +29,6 @@ type Source struct {
 	// Predecessor sets the following functions instead of open.
 	predecessorID   func(Key, options, *slog.Logger) id.ID
 	joinPredecessor func(*mosaik.Network, Key, id.ID, options) (predecessorGroup, error)
-}
-
-// BackupFile returns a source that reads a file written by [Group.Backup] or by the backup command of the mosaik tool.
-// The file need not exist on every node.
-//
-// Deprecated: Use [BackupIn], which reads the same files. With BackupFile, the leases in the backup of a collection stay valid,
-// and fencing tokens are not raised. [BackupFrom] also has that behavior.
-func BackupFile(path string) Source {
-	return Source{open: func(context.Context) (io.ReadCloser, error) { return os.Open(path) }}
 }
 
 // BackupFrom returns a source that reads the backup that open returns. open is called in the background. If opening or
@@ -95,7 +85,7 @@ type restorable interface {
 }
 
 // initialStateLoader returns the function that package host calls to load the initial state of a history. The function
-// prefers a backup written by RestoreStore, if restored is not nil, over start.
+// prefers a backup that was restored into the store, if restored is not nil, over start.
 func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.InitialState, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
 		if restored != nil {
@@ -192,7 +182,7 @@ func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*t
 	return &transfer.InitialState{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
 }
 
-// readParts adds the parts of a backup to set. The parts of a backup that RestoreStore has written are already in the store.
+// readParts adds the parts of a backup to set. The parts of a restored backup are already in the store.
 func readParts(in *format.Reader, set *parts.Set) error {
 	if !in.Header.Increment {
 		return asBadBackup(in.ReadParts(set.Import))

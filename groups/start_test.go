@@ -82,7 +82,7 @@ func TestStartFrom(t *testing.T) {
 }
 
 // A group starts from a backup file that only one member has. While no member has the file, the status names it.
-func TestBackupFile(t *testing.T) {
+func TestBackupOnOneMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		data, sum := makeBackup(t, 5)
@@ -91,7 +91,7 @@ func TestBackupFile(t *testing.T) {
 		key, dir := groups.RandomKey(), t.TempDir()
 		var gs []*counterGroup
 		for i, name := range []string{"late.backup", "missing.backup"} {
-			source := groups.BackupFile(filepath.Join(dir, name))
+			source := groups.BackupIn(filepath.Join(dir, name), "")
 			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.ExpectMembers(2), groups.StartFrom(source)))
 		}
 		net.WaitFor("the status names the file", func() bool { return strings.Contains(gs[0].Status().Reason, "late.backup") })

@@ -38,11 +38,6 @@ func (g *Group[C, Q, R]) Supports(cmd C) bool {
 	return unsupported == nil
 }
 
-// Takes reports whether the group currently accepts cmd.
-//
-// Deprecated: Use [Group.Supports].
-func (g *Group[C, Q, R]) Takes(cmd C) bool { return g.Supports(cmd) }
-
 // awaitTypeChange waits until the command types of the log differ from types, and returns the new types. unsupported is
 // the reason why types cannot represent the commands of the call. Without WaitForUpgrade, it fails as soon as a member
 // is known to block the change.

@@ -136,7 +136,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
-		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
+		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
 		localcmd.RecoverCommand(), localcmd.CompareCommand(), localcmd.AdvanceTimeCommand(),
 		credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
 		versionCommand(), webCommand(), dhtCommand())

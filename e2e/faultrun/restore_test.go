@@ -13,9 +13,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 )
 
 func backupFile(dir string, group int) string {
@@ -87,8 +87,7 @@ func (c *cluster) restore(i int, dir string) error {
 			return err
 		}
 		defer f.Close()
-		//lint:ignore SA1019 The deprecated RestoreStore must keep working.
-		if _, err := groups.RestoreStore(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
+		if _, err := storerestore.Group(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
 			return fmt.Errorf("restore the %s on node %d: %w", c.names[k], i, err)
 		}
 	}

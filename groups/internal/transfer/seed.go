@@ -49,7 +49,7 @@ func DescribeBackup(stored logstore.Image) *core.Backup {
 	}
 	b := &core.Backup{Backup: wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}}
 	if meta := string(stored.Meta()); meta == RollbackMeta {
-		b.Source = h.History // groups.RestoreStore promises that the member joins any history
+		b.Source = h.History // groups.RestoreAll promises that the member joins any history
 	}
 	return b
 }

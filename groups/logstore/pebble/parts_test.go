@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -244,8 +245,7 @@ func TestBackupOfParts(t *testing.T) {
 			}
 			fs := vfs.NewMem()
 			target := open(t, "store", pebble.WithFS(fs))
-			//lint:ignore SA1019 The deprecated RestoreStore must keep working.
-			if _, err := groups.RestoreStore(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
+			if _, err := storerestore.Group(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
 				t.Fatal(err)
 			}
 			closeAll(t, target)

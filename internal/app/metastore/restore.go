@@ -45,7 +45,7 @@ type Restore struct {
 	Scratch logstore.Store
 	// MinSize is a lower bound of the bytes that Load writes, so that a lack of space is detected earlier. It may be zero.
 	MinSize int64
-	// Load writes the backup into Scratch under a group id; see groups.RestoreStore.
+	// Load writes the backup into Scratch under a group id; see storerestore.Group.
 	Load func(group id.ID) error
 	// Timeout limits the steps whose duration does not depend on the size of the collection.
 	Timeout time.Duration

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 )
 
 func storeBackupCommand() *cobra.Command {
@@ -168,8 +169,7 @@ keeps those leases valid.`,
 			if err != nil {
 				return err
 			}
-			//lint:ignore SA1019 This command keeps the leases valid, as RestoreStore does.
-			info, err := groups.RestoreStore(cmd.Context(), store, group, in)
+			info, err := storerestore.Group(cmd.Context(), store, group, in)
 			if errors.Is(err, groups.ErrStored) {
 				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
 			}

@@ -36,18 +36,6 @@ and recover only print a plan unless --yes is given. See docs/operate/members.md
 	return cmd
 }
 
-// DeprecatedGroupCommand returns "mosaik group", the deprecated name of "mosaik store". Only the help differs. The
-// command does not set cobra's Deprecated field, because that would print a notice on every run.
-func DeprecatedGroupCommand() *cobra.Command {
-	cmd := Command()
-	cmd.Use, cmd.Short = "group", `Deprecated: use "mosaik store"`
-	cmd.Long = cmd.Short + ", which has the same commands."
-	for _, sub := range cmd.Commands() {
-		sub.Long = fmt.Sprintf("Deprecated: use \"mosaik store %s\".\n\n%s", sub.Name(), cmp.Or(sub.Long, sub.Short))
-	}
-	return cmd
-}
-
 // withStore opens the existing store in dir, calls use with the store and its groups, and closes the store. The store
 // is read-only unless writable is set.
 func withStore(cmd *cobra.Command, dir string, writable bool, use func(logstore.Store, []groups.StoredGroup) error) error {
