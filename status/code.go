@@ -6,7 +6,7 @@ package status
 // Later releases may add codes, and a program must tolerate those that it does not know.
 type Code string
 
-// CodeUnknown is the code of a message that arrived without a code and was not recognized.
+// CodeUnknown is the code of a message that arrived without a code.
 const CodeUnknown Code = "unknown"
 
 // These codes explain why a group is offline on a member. See [Group.Code] and [Member.Code].

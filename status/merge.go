@@ -190,9 +190,6 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 		if g.Collection.Kind == "" {
 			g.Collection = v.Collection
 		}
-		if g.Collection.Elements > 0 && g.Collection.Jobs == (JobSummary{}) { // Earlier releases do not report jobs.
-			g.Collection.Jobs = v.Collection.Jobs
-		}
 		if v.Replaced && !g.Replaced { // A replacement is final, so one member's report is enough.
 			g.Online, g.Replaced, g.Reason, g.Code = false, true, v.Reason, CodeReplaced
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -112,7 +111,6 @@ func (n *Node) requestStatus(ctx context.Context, peer id.PeerID) (st status.Nod
 	if st.ID != peer || st.Network != n.Network {
 		return st, fmt.Errorf("the response describes another node")
 	}
-	diagnose.InferCodes(&st)
 	for i := range st.Streams {
 		st.Streams[i].Node = peer
 	}

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -90,9 +89,6 @@ func (an *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id
 			// An observer that is absent only viewed the group, as the web page and commands do.
 			return !m.Answered && !unresponsive[m.ID] && !m.Voter && m.Preference == "Observer"
 		})
-		if g.Collection.Kind == "" {
-			g.Collection = collectionByName(&g)
-		}
 		out := Group{Group: g}
 		rates := make([]float64, len(g.Members))
 		leads := -1
@@ -127,19 +123,6 @@ func behind(leader, member uint64, rate float64, earlier time.Duration) uint64 {
 	}
 	return uint64(lag)
 }
-
-// collectionByName identifies a collection whose members all run v0.2 or earlier, and therefore do not report it. It
-// relies on the name that package collections gives the group. Other groups may have such a name, but not the same
-// command type.
-func collectionByName(g *status.Group) (c status.Collection) {
-	kind, name, ok := strings.Cut(g.Name, " ")
-	if ok && name != "" && slices.Contains(collectionKinds, kind) && strings.Contains(g.Type, "replica.Text") {
-		c = status.Collection{Kind: kind, Name: name}
-	}
-	return c
-}
-
-var collectionKinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock"}
 
 func (an *Analyzer) addStreams(s *State, streams []status.Stream, receivedAt map[id.PeerID]time.Time) {
 	s.Streams = make([]Stream, 0, len(streams))

@@ -210,25 +210,3 @@ func TestEventsAreBounded(t *testing.T) {
 		t.Errorf("%d events, from %d to %d", len(e), e[len(e)-1].N, e[0].N)
 	}
 }
-
-// Members report which collection a group is. The group's name is used only if no member reports it.
-func TestCollectionIsIdentified(t *testing.T) {
-	const commands = "{Type u64, Since u64, If []{Key binary(replica.Text)"
-	for _, c := range []struct {
-		name, typ      string
-		reported, want status.Collection
-	}{
-		{name: "stock", reported: status.Collection{Kind: "map", Name: "stock", Elements: 3}, want: status.Collection{Kind: "map", Name: "stock", Elements: 3}},
-		{name: "map stock", typ: commands, want: status.Collection{Kind: "map", Name: "stock"}},
-		{name: "map of europe", typ: "i64"},
-		{name: "map of europe"},
-		{name: "orders", typ: commands},
-	} {
-		fx := newFixture("a")
-		g := &fx.nodes[0].Groups[0]
-		g.Name, g.Type, g.Collection = c.name, c.typ, c.reported
-		if got := fx.after(0).Groups[0].Collection; got != c.want {
-			t.Errorf("the group %q of %q, which reports %+v, is %+v, want %+v", c.name, c.typ, c.reported, got, c.want)
-		}
-	}
-}

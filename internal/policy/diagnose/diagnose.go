@@ -1,9 +1,8 @@
 // Package diagnose maps the codes of package status to advice for operators. The web page, "mosaik status" and
 // "mosaik doctor" all take their advice from here.
 //
-// advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any. lag.go combines the
-// notes of lagging members, and cause.go the reports of groups that have a common cause. recover.go builds the
-// commands that recover groups.
+// advice.go holds the table. lag.go combines the notes of lagging members, and cause.go the reports of groups that have
+// a common cause. recover.go builds the commands that recover groups.
 package diagnose
 
 import (

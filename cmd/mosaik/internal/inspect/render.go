@@ -240,10 +240,9 @@ func Groups(n status.Network) string {
 				state, behind, role = "no response", none, "no vote"
 				if m.Voter {
 					role = "voter"
+				} else if m.Preference == "Observer" {
+					role = "observer"
 				}
-			}
-			if !m.Voter && m.Preference == "Observer" && m.Role != "failed" {
-				role = "observer" // Nodes of v0.2 report an observer as a learner.
 			}
 			cells := []string{truncateLabel(m.Label(), maxLabel), role, state, behind, kind, cmp.Or(m.Zone, none)}
 			t.Row(cells[:len(header)]...)
