@@ -47,12 +47,6 @@ func (g *handle) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	return index, nil
 }
 
-// Backup lets host.Service back up g without a handle. It behaves like [Group.Backup].
-func (i *instance) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
-	_, err := (&handle{instance: i, host: g, done: make(chan struct{})}).Backup(ctx, w)
-	return err
-}
-
 // writeLocalBackup writes the state that this member has applied, which needs no leader.
 func writeLocalBackup(ctx context.Context, g *host.Group, a untypedAdapter, network id.ID, own schema, w io.Writer) error {
 	var view View

@@ -34,7 +34,7 @@ var ErrNoGroups = errors.New("no group to back up")
 type cut struct {
 	options
 	manifest  *Manifest
-	providers []provider
+	providers []*provider
 	reject    func(capture.Group) error // returns an error for a group that cannot be written
 
 	members  []*member           // the groups to save, in the order of compareMembers
@@ -46,11 +46,11 @@ type cut struct {
 // member is a group with the provider that saves it.
 type member struct {
 	capture.Group
-	provider provider
+	provider *provider
 }
 
 type failure struct {
-	provider provider
+	provider *provider
 	reason   string
 }
 
@@ -111,26 +111,22 @@ func joinNotes(notes []string) error {
 
 func (c *cut) close() {
 	for _, p := range c.providers {
-		p.Close()
+		p.close()
 	}
 }
 
 // attempt tries once to save the states.
 func (c *cut) attempt(ctx context.Context) error {
 	c.members = c.choose(ctx)
-	outdated, err := c.step(ctx, capture.Request{Op: capture.OpPrepare})
-	err = cmp.Or(err, c.checkStarted())
+	err := cmp.Or(c.step(ctx, capture.Request{Op: capture.OpPrepare}), c.checkStarted())
 	if err != nil {
 		return err
 	}
 	m, limit := c.manifest, min(holdLimit<<min(c.expiries/expiriesPerStep, 8), capture.MaxHold)
-	m.Consistent, m.Reasons = len(outdated) == 0, nil
-	for _, name := range outdated {
-		m.Reasons, limit = append(m.Reasons, name+" runs an earlier release"), 0
-	}
-	_, holdErr := c.step(ctx, capture.Request{Op: capture.OpHold, Limit: limit})
+	m.Consistent = true
+	holdErr := c.step(ctx, capture.Request{Op: capture.OpHold, Limit: limit})
 	m.Time = time.Now().UTC() // all leaders are held now
-	_, err = c.step(ctx, capture.Request{Op: capture.OpRelease})
+	err = c.step(ctx, capture.Request{Op: capture.OpRelease})
 	if err = cmp.Or(holdErr, err); err != nil {
 		return err
 	}
@@ -219,13 +215,12 @@ func (c *cut) chooseAmong(all []*member) (*member, Omitted) {
 	return all[0], Omitted{}
 }
 
-func (c *cut) failed(group id.ID, p provider) bool {
+func (c *cut) failed(group id.ID, p *provider) bool {
 	return slices.ContainsFunc(c.failures[group], func(f failure) bool { return f.provider == p })
 }
 
-// step sends a request to all providers in parallel, each with its groups. It returns the names of the outdated
-// members, and the first problem.
-func (c *cut) step(ctx context.Context, req capture.Request) (outdated []string, err error) {
+// step sends a request to all providers in parallel, each with its groups. It returns the first problem.
+func (c *cut) step(ctx context.Context, req capture.Request) (err error) {
 	members, results := make([][]*member, len(c.providers)), make([][]capture.Result, len(c.providers))
 	var wg sync.WaitGroup
 	for i, p := range c.providers {
@@ -242,7 +237,6 @@ func (c *cut) step(ctx context.Context, req capture.Request) (outdated []string,
 	for i := range results {
 		for k, r := range results[i] {
 			m := members[i][k]
-			outdated = append(outdated, r.Outdated...)
 			if r.Permanent {
 				c.failures[m.ID] = append(c.failures[m.ID], failure{m.provider, r.Problem})
 			}
@@ -254,8 +248,7 @@ func (c *cut) step(ctx context.Context, req capture.Request) (outdated []string,
 	if err != nil && onlyExpired {
 		c.expiries++
 	}
-	slices.Sort(outdated)
-	return slices.Compact(outdated), err
+	return err
 }
 
 // record tells the members that their groups have been saved.

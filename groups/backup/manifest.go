@@ -147,7 +147,7 @@ func (g *Group) describe(h *format.Header) {
 	}
 }
 
-// manifestFile is the stored form of a manifest. Releases up to v0.7 neither write nor read the checksum.
+// manifestFile is the stored form of a manifest. A stored manifest may lack the checksum.
 type manifestFile struct {
 	Checksum string `json:"checksum"`
 	*Manifest

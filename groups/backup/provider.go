@@ -2,8 +2,8 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -14,19 +14,14 @@ import (
 )
 
 // provider is a node that provides the states of its groups.
-type provider interface {
-	// list returns the node's groups. With an error, it returns the groups that the node reported before the backup.
-	list(ctx context.Context) (capture.Listing, error)
-	// step sends capture.OpPrepare, OpHold or OpRelease.
-	step(ctx context.Context, req capture.Request) []capture.Result
-	// saved returns the state that the last steps have saved.
-	saved(group id.ID) savedState
-	record(ctx context.Context, groups []id.ID, at time.Time)
-	Close()
+type provider struct {
+	client   *capture.Client // nil if the node did not accept a session
+	err      error           // why client is nil; the node's groups then fail unless another node has them
+	reported []status.Group  // from the node's status before the backup
 }
 
 // openProviders connects to the nodes, and returns a note for each node that does not respond.
-func openProviders(ctx context.Context, net *mosaik.Network, o *options) (providers []provider, notes []string, err error) {
+func openProviders(ctx context.Context, net *mosaik.Network, o *options) (providers []*provider, notes []string, err error) {
 	n := node.Of(net)
 	var others []node.LocalNode
 	if o.fromHost {
@@ -35,7 +30,7 @@ func openProviders(ctx context.Context, net *mosaik.Network, o *options) (provid
 		}
 	}
 	if server, ok := n.BackupServer(); ok {
-		providers = append(providers, &session{capture.Pipe(server.ServeBackup), net.Status().Groups})
+		providers = append(providers, &provider{client: capture.Pipe(server.ServeBackup), reported: net.Status().Groups})
 	}
 	for _, other := range others {
 		if other.Err != nil {
@@ -44,82 +39,54 @@ func openProviders(ctx context.Context, net *mosaik.Network, o *options) (provid
 		}
 		switch conn, err := n.OpenBackupSession(ctx, other.ID); {
 		case err != nil && len(other.Groups) == 0: // a node accepts the session if it has stored groups
-		case errors.Is(err, node.ErrNoBackupSessions):
-			providers = append(providers, &outdatedNode{n, other})
 		case err != nil:
-			providers = append(providers, &unusableNode{outdatedNode{n, other}, fmt.Errorf("node %s: %w", other.ID.Short(), err)})
+			providers = append(providers, &provider{err: fmt.Errorf("node %s: %w", other.ID.Short(), err), reported: other.Groups})
 		default:
-			providers = append(providers, &session{capture.NewClient(conn), other.Groups})
+			providers = append(providers, &provider{client: capture.NewClient(conn), reported: other.Groups})
 		}
 	}
 	return providers, notes, nil
 }
 
-// session is a provider that runs this release or a later one.
-type session struct {
-	*capture.Client
-	reported []status.Group // from the node's status before the backup
-}
-
-func (s *session) list(ctx context.Context) (l capture.Listing, err error) {
-	err = s.Call(ctx, capture.Request{Op: capture.OpList}, &l)
-	if err != nil {
-		return listingOf(s.reported), err
+// list returns the node's groups. If the node cannot list them, it returns the groups that the node reported before the backup.
+func (p *provider) list(ctx context.Context) (_ capture.Listing, err error) {
+	if p.client != nil {
+		var l capture.Listing
+		if err = p.client.Call(ctx, capture.Request{Op: capture.OpList}, &l); err == nil {
+			return l, nil
+		}
 	}
-	return l, nil
-}
-
-func (s *session) step(ctx context.Context, req capture.Request) []capture.Result {
-	return s.Results(ctx, req)
-}
-
-func (s *session) saved(group id.ID) savedState { return &markedState{client: s.Client, group: group} }
-
-// record ignores errors, because the backup is complete.
-func (s *session) record(ctx context.Context, groups []id.ID, at time.Time) {
-	_ = s.Copy(ctx, capture.Request{Op: capture.OpRecord, Groups: groups, Time: at}, new(counter))
-}
-
-// outdatedNode is a provider of an earlier release, which saves each group when it is copied.
-type outdatedNode struct {
-	self *node.Node
-	node.LocalNode
-}
-
-func (n *outdatedNode) list(context.Context) (capture.Listing, error) {
-	return listingOf(n.Groups), nil
-}
-
-func listingOf(joined []status.Group) (l capture.Listing) {
-	for _, g := range joined {
-		l.Joined = append(l.Joined, capture.Group{ID: g.ID, Name: g.Name, Online: g.Online})
+	var reported capture.Listing
+	for _, g := range p.reported {
+		reported.Joined = append(reported.Joined, capture.Group{ID: g.ID, Name: g.Name, Online: g.Online})
 	}
-	return l
+	return reported, err
 }
 
-func (n *outdatedNode) step(_ context.Context, req capture.Request) []capture.Result {
-	results := make([]capture.Result, len(req.Groups))
-	for i := range results {
-		results[i].Outdated = []string{n.self.Names.Describe(n.ID)}
+// step sends capture.OpPrepare, OpHold or OpRelease.
+func (p *provider) step(ctx context.Context, req capture.Request) []capture.Result {
+	if p.client != nil {
+		return p.client.Results(ctx, req)
 	}
-	return results
-}
-
-func (n *outdatedNode) saved(group id.ID) savedState             { return &outdatedState{node: n, group: group} }
-func (*outdatedNode) record(context.Context, []id.ID, time.Time) {}
-func (*outdatedNode) Close()                                     {}
-
-// unusableNode is a node that reported its groups but did not accept a session. Its groups fail unless another node has
-// them.
-type unusableNode struct {
-	outdatedNode
-	err error
-}
-
-func (n *unusableNode) step(_ context.Context, req capture.Request) []capture.Result {
-	results := capture.Failed(len(req.Groups), n.err)
+	results := capture.Failed(len(req.Groups), p.err)
 	for i := range results {
 		results[i].Permanent = true
 	}
 	return results
+}
+
+// saved returns the state that the last steps have saved. They must have succeeded for the group.
+func (p *provider) saved(group id.ID) *savedState { return &savedState{client: p.client, group: group} }
+
+// record ignores errors, because the backup is complete.
+func (p *provider) record(ctx context.Context, groups []id.ID, at time.Time) {
+	if p.client != nil {
+		_ = p.client.Copy(ctx, capture.Request{Op: capture.OpRecord, Groups: groups, Time: at}, io.Discard)
+	}
+}
+
+func (p *provider) close() {
+	if p.client != nil {
+		p.client.Close()
+	}
 }

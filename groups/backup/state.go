@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
@@ -13,17 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
 )
-
-// savedState is the state of one group on a provider. Call load, then optionally size, then write, and finally discard.
-type savedState interface {
-	// load prepares the state. Parts that are in stored need not be written.
-	load(ctx context.Context, c *cut, stored partIndex) error
-	// size returns the number of bytes that write will write, if no parts are stored.
-	size(ctx context.Context) (int64, error)
-	// write writes the group's file and returns its description, without the file's name.
-	write(ctx context.Context, w io.Writer) (Group, error)
-	discard(ctx context.Context)
-}
 
 // counter counts the bytes written to it.
 type counter int64
@@ -33,24 +21,25 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// markedState is a state that a session has saved.
-type markedState struct {
+// savedState is the state of one group on a provider. Call load, then optionally size, then write, and finally discard.
+type savedState struct {
 	client *capture.Client
 	group  id.ID
 	stored partIndex
 	capture.Description
 }
 
-func (s *markedState) request(op capture.Op, key uint64) capture.Request {
+func (s *savedState) request(op capture.Op, key uint64) capture.Request {
 	return capture.Request{Op: op, Groups: []id.ID{s.group}, Key: key}
 }
 
-func (s *markedState) isStored(ref snap.PartRef) bool {
+func (s *savedState) isStored(ref snap.PartRef) bool {
 	_, ok := s.stored[ref.Hash]
 	return ok
 }
 
-func (s *markedState) load(ctx context.Context, c *cut, stored partIndex) error {
+// load prepares the state. Parts that are in stored need not be written.
+func (s *savedState) load(ctx context.Context, c *cut, stored partIndex) error {
 	s.stored = stored
 	err := s.client.Call(ctx, s.request(capture.OpDescribe, 0), &s.Description)
 	if err == nil && c.skipDamaged {
@@ -70,7 +59,8 @@ func (s *markedState) load(ctx context.Context, c *cut, stored partIndex) error 
 	return err
 }
 
-func (s *markedState) size(ctx context.Context) (int64, error) {
+// size returns the number of bytes that write will write, if no parts are stored.
+func (s *savedState) size(ctx context.Context) (int64, error) {
 	var state counter
 	if err := s.client.Copy(ctx, s.request(capture.OpState, 0), &state); err != nil {
 		return 0, err
@@ -78,7 +68,8 @@ func (s *markedState) size(ctx context.Context) (int64, error) {
 	return format.Size(&s.Header, s.Parts, int64(state))
 }
 
-func (s *markedState) write(ctx context.Context, w io.Writer) (g Group, err error) {
+// write writes the group's file and returns its description, without the file's name.
+func (s *savedState) write(ctx context.Context, w io.Writer) (g Group, err error) {
 	out, err := format.NewWriter(w, &s.Header)
 	if err != nil {
 		return g, err
@@ -108,60 +99,6 @@ func (s *markedState) write(ctx context.Context, w io.Writer) (g Group, err erro
 }
 
 // discard ignores errors, because the end of the session releases the state too.
-func (s *markedState) discard(ctx context.Context) {
+func (s *savedState) discard(ctx context.Context) {
 	_ = s.client.Copy(ctx, s.request(capture.OpDiscard, 0), io.Discard)
-}
-
-// outdatedState is the state of a group on a node of an earlier release, which sends a complete file.
-type outdatedState struct {
-	node  *outdatedNode
-	group id.ID
-	spool *os.File // holds the file if size was called
-}
-
-func (*outdatedState) load(context.Context, *cut, partIndex) error { return nil }
-
-func (s *outdatedState) size(ctx context.Context) (_ int64, err error) {
-	if s.spool, err = os.CreateTemp("", "mosaik-backup-"); err != nil {
-		return 0, err
-	}
-	if err := s.node.self.BackupOf(ctx, s.node.ID, s.group, s.spool); err != nil {
-		return 0, err
-	}
-	return s.spool.Seek(0, io.SeekCurrent)
-}
-
-func (s *outdatedState) write(ctx context.Context, w io.Writer) (g Group, err error) {
-	r, pipe := io.Pipe()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		pipe.CloseWithError(s.copyTo(ctx, pipe))
-	}()
-	defer assembly{r, done}.Close()
-	summary, err := format.Check(io.TeeReader(r, w))
-	if err != nil {
-		return g, err
-	}
-	g.describe(summary.Header)
-	g.File = File{Size: summary.Size, BLAKE3: summary.Hash}
-	return g, nil
-}
-
-func (s *outdatedState) copyTo(ctx context.Context, w io.Writer) error {
-	if s.spool == nil {
-		return s.node.self.BackupOf(ctx, s.node.ID, s.group, w)
-	}
-	_, err := s.spool.Seek(0, io.SeekStart)
-	if err == nil {
-		_, err = io.Copy(w, s.spool)
-	}
-	return err
-}
-
-func (s *outdatedState) discard(context.Context) {
-	if s.spool != nil {
-		s.spool.Close()
-		os.Remove(s.spool.Name())
-	}
 }

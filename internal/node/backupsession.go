@@ -18,7 +18,7 @@ import (
 
 // protocolBackupSession opens a session in which a node provides the states of its groups. The request is a line with
 // a [sessionRequest] in JSON, and the response is a line with a [sessionResponse]. Authorization works as in
-// [protocolBackup].
+// [Node.requestLocal].
 //
 // The client also listens on a Unix socket in the registry's directory. If the node can connect to it, the session
 // continues there, which avoids encrypting the data. Otherwise it continues on the stream.
@@ -45,9 +45,6 @@ type BackupServer interface {
 	// ServeBackup serves a session until the connection is closed, and closes the connection.
 	ServeBackup(Conn)
 }
-
-// ErrNoBackupSessions reports that a node runs a release that has only [Node.BackupOf].
-var ErrNoBackupSessions = errors.New("the node runs an earlier release")
 
 // BackupServer returns the node's group service, or false if the node has neither joined nor stored a group.
 func (n *Node) BackupServer() (server BackupServer, ok bool) {
@@ -137,8 +134,6 @@ func (n *Node) OpenBackupSession(ctx context.Context, peer id.PeerID) (Conn, err
 		s.Close()
 	}
 	switch {
-	case link.CodeOf(err) == link.CodeUnknownProtocol:
-		return nil, ErrNoBackupSessions
 	case err != nil:
 		return nil, err
 	case response.Error != "":

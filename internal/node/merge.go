@@ -11,7 +11,7 @@ import (
 )
 
 // protocolMerge is the protocol for asking a node to merge two conflicting histories of a group. The request is a
-// [mergeRequest] in JSON. Authorization and the response work as in [protocolBackup], but the response has no body.
+// [mergeRequest] in JSON. It is a local request whose response has no body; see [Node.requestLocal].
 const protocolMerge = "merge/1"
 
 // actionTimeout limits a merge or a similar action. It is shorter than the client's timeout for the response.
@@ -45,16 +45,7 @@ func serveReport(s transport.Stream, req any, action func() (string, error)) {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
-	var response responseHeader
-	body, err := action()
-	if err != nil {
-		response.Error = err.Error()
-	}
-	w := &responseWriter{s: s}
-	if err = w.writeHeader(response); err == nil && body != "" {
-		_, err = io.WriteString(w, body)
-	}
-	if err != nil {
+	if body, err := action(); writeResponse(s, body, err) != nil {
 		s.Abort(link.CodeCancelled)
 		return
 	}
@@ -87,5 +78,5 @@ func withService[S any](n *Node, do func(context.Context, S) error) error {
 // waits for the result. The merge may continue after ctx is done.
 func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history string) error {
 	req := &mergeRequest{Group: group, History: history}
-	return n.requestLocal(ctx, peer, protocolMerge, req, &req.Proof, io.Discard, "cannot merge on request")
+	return n.requestLocal(ctx, peer, protocolMerge, req, &req.Proof, io.Discard)
 }

@@ -143,7 +143,6 @@ type Node struct {
 
 	metrics       *metrics
 	statusLimiter *statusLimiter // limits incoming status requests
-	backupMu      sync.Mutex     // held while a backup is being served
 
 	// mu guards services, closing and steps.
 	mu       sync.Mutex
@@ -261,7 +260,6 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.serveStatus)
-		host.Handle(protocolBackup, n.serveBackup)
 		host.Handle(protocolBackupSession, n.serveBackupSession)
 		host.Handle(protocolMerge, n.serveMerge)
 		host.Handle(protocolRecover, n.serveRecover)

@@ -10,7 +10,7 @@ import (
 )
 
 // protocolRecover is the protocol for asking a node to continue a group without its lost members. The request is a
-// [recoverRequest] in JSON. Authorization and the response work as in [protocolBackup], and the body is the plan as text.
+// [recoverRequest] in JSON. It is a local request whose response is the plan as text; see [Node.requestLocal].
 const protocolRecover = "recover/1"
 
 // maxPlanBytes limits the text of a plan, which has one line per member.

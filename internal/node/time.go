@@ -39,5 +39,5 @@ func (n *Node) advanceTime(req groupRequest) error {
 // AdvanceTimeOn asks a node of the same user on this host to advance the time of a group, and waits for the result.
 func (n *Node) AdvanceTimeOn(ctx context.Context, peer id.PeerID, group id.ID) error {
 	req := &groupRequest{Group: group}
-	return n.requestLocal(ctx, peer, protocolTime, req, &req.Proof, io.Discard, "cannot advance the time on request")
+	return n.requestLocal(ctx, peer, protocolTime, req, &req.Proof, io.Discard)
 }

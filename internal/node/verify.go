@@ -38,5 +38,5 @@ func (n *Node) serveVerify(s transport.Stream) {
 // of them are equal.
 func (n *Node) VerifyOn(ctx context.Context, peer id.PeerID, group id.ID) error {
 	req := &groupRequest{Group: group}
-	return n.requestLocal(ctx, peer, protocolVerify, req, &req.Proof, io.Discard, "cannot compare states")
+	return n.requestLocal(ctx, peer, protocolVerify, req, &req.Proof, io.Discard)
 }

@@ -1,13 +1,11 @@
 package capture
 
 import (
-	"errors"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // HoldProtocol is the protocol of a session with a leader, which supports OpPrepare, OpHold, OpRelease and OpRecord.
@@ -65,27 +63,20 @@ type Group struct {
 
 // Result is the result of an operation for one group.
 type Result struct {
-	Problem   string   `json:"problem,omitzero"`   // empty on success
-	Expired   bool     `json:"expired,omitzero"`   // the problem is that the hold ended before its release
-	Permanent bool     `json:"permanent,omitzero"` // a retry on this member would have the same problem
-	Outdated  []string `json:"outdated,omitzero"`  // for OpPrepare, the members that run a release without holds
+	Problem   string `json:"problem,omitzero"`   // empty on success
+	Expired   bool   `json:"expired,omitzero"`   // the problem is that the hold ended before its release
+	Permanent bool   `json:"permanent,omitzero"` // a retry on this member would have the same problem
 
 	// For OpHold on a leader, the history and the index of the last command in its log.
 	History string `json:"history,omitzero"`
 	Index   uint64 `json:"index,omitzero"`
-
-	unsupported bool
 }
-
-// Unsupported reports whether the request failed because the peer lacks the protocol.
-func (r Result) Unsupported() bool { return r.unsupported }
 
 // Failed returns n results with the same problem.
 func Failed(n int, err error) []Result {
 	results := make([]Result, n)
-	_, remote := errors.AsType[*RemoteError](err)
 	for i := range results {
-		results[i] = Result{Problem: err.Error(), unsupported: !remote && link.CodeOf(err) == link.CodeUnknownProtocol}
+		results[i] = Result{Problem: err.Error()}
 	}
 	return results
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
@@ -159,16 +158,11 @@ func (x *captureSession) prepare(ctx context.Context, req *capture.Request) []ca
 	}
 	wg.Wait()
 	for i, peer := range leaders {
-		if results[i].Problem == "" && len(results[i].Outdated) == 0 {
+		if results[i].Problem == "" {
 			x.addLeader(peer, req.Groups[i], i)
 		}
 	}
-	x.askLeaders(ctx, req, leaderTimeout, func(l *leaderSession, i int, r capture.Result) {
-		if r.Unsupported() {
-			r = capture.Result{Outdated: []string{x.svc.names.Describe(l.peer)}}
-		}
-		results[i] = r
-	})
+	x.askLeaders(ctx, req, leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
 	return results
 }
 
@@ -196,11 +190,6 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 		return leader, capture.Result{Problem: err.Error(), Permanent: true}
 	case s.Leader.IsZero():
 		return leader, resultOf(errLeaderChanged)
-	}
-	for _, b := range s.Bonds {
-		if b.Version < transport.Protocols[capture.HoldProtocol] {
-			r.Outdated = append(r.Outdated, x.svc.names.Describe(b.Peer))
-		}
 	}
 	return s.Leader, r
 }
@@ -278,11 +267,7 @@ func (l *leaderSession) connect(ctx context.Context, s *Service) error {
 // hold holds the leaders, and marks the ends of their logs on the local members.
 func (x *captureSession) hold(ctx context.Context, req *capture.Request) []capture.Result {
 	results := make([]capture.Result, len(req.Groups))
-	if req.Limit == 0 {
-		x.reset()
-	} else {
-		req.Limit += timeouts.BackupHold.For(x.latency())
-	}
+	req.Limit += timeouts.BackupHold.For(x.latency())
 	x.askLeaders(ctx, req, req.Limit+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
 	for i, group := range req.Groups {
 		g, err := x.svc.groupByID(group)
@@ -290,7 +275,7 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 		case err != nil:
 			*r = resultOf(err)
 		case r.Problem != "":
-		case req.Limit > 0 && r.History == "", !g.cfg.Engine.Snapshots, x.marks[group] != nil:
+		case r.History == "", !g.cfg.Engine.Snapshots, x.marks[group] != nil:
 			r.Problem = "the group was not prepared"
 		default:
 			x.marks[group] = placeMark(g, r.History, r.Index)

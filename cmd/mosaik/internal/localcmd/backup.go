@@ -38,7 +38,7 @@ $` + mosaik.SecretEnv + ` and $` + local.Env + ` if it sets those variables.
 If standard error is a terminal, the command prints its progress there.
 
 If the backup holds a write, it holds every write to any group that was acknowledged before that
-write began. If that cannot be ensured, the command warns that the backup is not consistent.
+write began.
 
 With --incremental, the backup replaces the one in DIR, and copies only the new parts of logs. The
 earlier backup stays intact until the new one is complete. The files are then usable only together.

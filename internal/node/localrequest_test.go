@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -15,20 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// fakeGroups is a service that supports backups and merges.
+// fakeGroups is a service that supports merges.
 type fakeGroups struct{ *service }
-
-func (fakeGroups) Backup(_ context.Context, what id.ID, w io.Writer) error {
-	if what == id.Of("damaged") {
-		_, err := w.Write([]byte("the first part"))
-		return errors.Join(err, errors.New("the second part is damaged"))
-	}
-	if what != id.Of("held") {
-		return errors.New("there is none")
-	}
-	_, err := w.Write([]byte("the state"))
-	return err
-}
 
 func (fakeGroups) Merge(context.Context, id.ID, string) error { return nil }
 
@@ -54,19 +41,9 @@ func openWithFakeGroups(t *testing.T) (n, other *node.Node) {
 }
 
 // A node serves backups and merges only for processes of the same user on the same host.
-func TestBackupOf(t *testing.T) {
+func TestLocalRequestsNeedProof(t *testing.T) {
 	t.Setenv(local.Env, t.TempDir()+"/registry")
 	n, other := openWithFakeGroups(t)
-	var got bytes.Buffer
-	if err := other.BackupOf(t.Context(), n.ID(), id.Of("held"), &got); err != nil || got.String() != "the state" {
-		t.Errorf("got %q: %v", &got, err)
-	}
-	if err := other.BackupOf(t.Context(), n.ID(), id.Of("other"), &got); err == nil || !strings.Contains(err.Error(), "there is none") {
-		t.Errorf("an unknown group: %v", err)
-	}
-	if err := other.BackupOf(t.Context(), n.ID(), id.Of("damaged"), io.Discard); err == nil || !strings.Contains(err.Error(), "its log shows the cause") {
-		t.Errorf("a failure after the first bytes: %v", err)
-	}
 	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history"); err != nil {
 		t.Errorf("merge: %v", err)
 	}
@@ -89,15 +66,15 @@ func TestBackupOf(t *testing.T) {
 		t.Errorf("recovery without a proof: %q, %v", response, err)
 	}
 	for _, proof := range []string{"", "../../x", strings.Repeat("A", 26), "ABCDEFGHIJKLMNOPQRSTUVWXY2"} {
-		s, err := other.Host.Open(t.Context(), n.ID(), "backup/1")
+		s, err := other.Host.Open(t.Context(), n.ID(), "backup/2")
 		if err != nil {
 			t.Fatal(err)
 		}
-		request, _ := json.Marshal(map[string]any{"proof": proof, "group": id.Of("held")})
-		s.Write(request)
+		request, _ := json.Marshal(map[string]any{"proof": proof})
+		s.Write(append(request, '\n'))
 		s.CloseWrite()
 		response, err := io.ReadAll(s)
-		if !bytes.Contains(response, []byte("only to processes of its user")) || bytes.Contains(response, []byte("the state")) {
+		if !bytes.Contains(response, []byte("only to processes of its user")) {
 			t.Errorf("proof %q: %q, %v", proof, response, err)
 		}
 	}
