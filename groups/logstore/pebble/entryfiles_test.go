@@ -95,7 +95,7 @@ func TestEntryFilesSurviveCrashes(t *testing.T) {
 			t.Fatalf("%s: the log is %s, want one of %q", what, v, allowed)
 		}
 		layout, _ := pebble.Layout(s)
-		if files, empty := countEntryFiles(fs), len(v.entries) == 0; empty != (files == 0) || empty != (layout[0] == 1) {
+		if files, empty := countEntryFiles(fs), len(v.entries) == 0; empty != (files == 0) || (!empty && layout[0] != 3) {
 			t.Fatalf("%s: %d entries, %d files, layout %d", what, len(v.entries), files, layout[0])
 		}
 	}
@@ -188,7 +188,7 @@ func TestDamagedEntryFile(t *testing.T) {
 	}
 }
 
-// A store with parts returns to layout version 2 when its last entry file is removed, also after a restart.
+// Neither parts nor the removal of the last entry file lower the layout version, also after a restart.
 func TestLayoutWithEntryFilesAndParts(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
@@ -206,10 +206,10 @@ func TestLayoutWithEntryFilesAndParts(t *testing.T) {
 	s = open(t, "store", pebble.WithFS(fs), smallEntryFiles)
 	l, n = openLog(t, s, group)
 	put(t, l, n, logstore.Forget())
-	expect("with parts", nil, 2)
+	expect("with parts", nil, 3)
 	put(t, l, n, logstore.Batch{Entries: entries(1, 1, 1, large)})
 	expect("with files", l.Images().(logstore.PartImages).Parts().Disable(), 3)
 	put(t, l, n, logstore.Forget())
-	expect("with neither", nil, 1)
+	expect("with neither", nil, 3)
 	closeAll(t, l, s)
 }

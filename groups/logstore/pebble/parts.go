@@ -40,9 +40,9 @@ func (p *parts) path(hash id.ID) string { return p.store.fs.PathJoin(p.dir, hash
 // Enable implements logstore.Parts.
 func (p *parts) Enable() error {
 	s := p.store
-	s.layoutMu.Lock()
-	defer s.layoutMu.Unlock()
-	if err := s.setLayout(partsLayout); err != nil {
+	s.partsMu.Lock()
+	defer s.partsMu.Unlock()
+	if err := s.writeSync(&job{layout: partsLayout}); err != nil {
 		return err
 	}
 	err := s.fs.MkdirAll(p.dir, 0o700)
@@ -61,8 +61,8 @@ func (p *parts) Enable() error {
 // Disable implements logstore.Parts.
 func (p *parts) Disable() error {
 	s := p.store
-	s.layoutMu.Lock()
-	defer s.layoutMu.Unlock()
+	s.partsMu.Lock()
+	defer s.partsMu.Unlock()
 	if _, err := s.fs.Stat(p.root); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -73,18 +73,7 @@ func (p *parts) Disable() error {
 	if err != nil {
 		return fmt.Errorf("pebble: delete parts: %w", err)
 	}
-	if others, err := listDir(s.fs, p.root); err != nil || len(others) > 0 {
-		return err
-	}
-	return s.setLayout(plainLayout)
-}
-
-// setLayout changes the layout version that the database has without entry files. The caller must hold layoutMu.
-func (s *store) setLayout(version byte) error {
-	if v, err := s.get(versionKey); err != nil || bytes.Equal(v, []byte{version}) {
-		return err
-	}
-	return s.writeSync(&job{layout: version})
+	return nil
 }
 
 // Create implements logstore.Parts.

@@ -183,7 +183,7 @@ func TestPartFilesAreRemoved(t *testing.T) {
 	})
 }
 
-// A store has the layout that earlier releases reject from the Join of a PartKeeper until the group is deleted.
+// A store has the layout for parts from the Join of a PartKeeper on, even after the group is deleted.
 func TestLayoutOfStoreWithParts(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
@@ -203,17 +203,17 @@ func TestLayoutOfStoreWithParts(t *testing.T) {
 
 		s := open(t, "store", pebble.WithFS(cl.fs[0]))
 		defer s.Close()
-		for i, g := range []*archiveGroup{cl.groups[0], other} {
+		for _, g := range []*archiveGroup{cl.groups[0], other} {
 			if err := groups.DeleteStored(cl.ctx, s, g.ID()); err != nil {
 				t.Fatal(err)
 			}
-			checkLayout("after DeleteStored", s, byte(2-i))
+			checkLayout("after DeleteStored", s, 2)
 		}
 		cl.waitFiles(0, 0, 0)
 		if _, err := groups.Join(cl.net.Restart(0), cl.key, newCounters, groups.WithStorage(s)); err != nil {
 			t.Fatal(err)
 		}
-		checkLayout("with a group without parts", s, 1)
+		checkLayout("with a group without parts", s, 2)
 		cl.net.Kill(0)
 	})
 }

@@ -19,7 +19,7 @@ type job struct {
 	log *log
 	// kv is a key that does not belong to a log.
 	kv *keyValue
-	// layout replaces the layout version that the store has without entry files.
+	// layout is the minimum layout version of the store.
 	layout byte
 
 	// base replaces the position before the first entry.
@@ -216,8 +216,10 @@ func (s *store) writeBatch(jobs []*job) (bytes int, err error) {
 			return 0, err
 		}
 	}
-	if err := s.layout.update(b, s.files.inUse()); err != nil {
-		return 0, err
+	if s.files.inUse() {
+		if err := s.raiseLayout(b, filesLayout); err != nil {
+			return 0, err
+		}
 	}
 	if bytes, err = s.files.sync(); err != nil {
 		return 0, err
@@ -246,8 +248,8 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 			return err
 		}
 	}
-	if j.layout != 0 {
-		s.layout.withoutFiles = j.layout
+	if err := s.raiseLayout(b, j.layout); err != nil {
+		return err
 	}
 	if j.log == nil {
 		return nil
