@@ -51,8 +51,7 @@ func (election) Restore(io.Reader) error               { return nil }
 // attributes any error that work returns after the end of its context to that end.
 //
 // A leader that is not in Lead, or whose work has failed or is stuck, transfers leadership to a voter that waits in Lead. If there is
-// none, the status has a note, and another call of Lead continues with a new token. These rules and the waits need v0.12 or later on
-// all voters.
+// none, the status has a note, and another call of Lead continues with a new token.
 //
 // A member can be in several calls of Lead. It keeps the leadership while one of their functions works, even if another one fails or is
 // stuck. A function works while it runs and is not stuck. If it starts within 10 s of a failure on its member, it counts as

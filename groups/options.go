@@ -342,7 +342,6 @@ func ConsistencyFirst() Option {
 
 // WithEarlyCommit lets a call on one of two or three voters return after one round trip instead of two, and lets that voter apply
 // the commands of other members sooner. It takes effect between a leader and a voter that both have it, so pass it on all members.
-// It has no effect while a voter of v0.10 or earlier is connected.
 //
 // A command is still stored on a quorum before its call returns, and strong queries stay linearizable. However, the leader may lag
 // behind the caller, so a weak query on the leader can miss a completed call. Strong queries wait for the writes in flight, even with

@@ -50,7 +50,7 @@ func (t *restoreTxn) prepare(group id.ID, interrupted bool) error {
 		if waiting {
 			return nil
 		}
-		if interrupted && len(log.Record()) == 0 { // an earlier release ignores the mark, and may have started the group
+		if interrupted && len(log.Record()) == 0 { // a stored group may have started despite the mark
 			return transfer.Forget(log.Images())
 		}
 		return host.CheckEmpty(log)

@@ -22,7 +22,7 @@ var ErrStateDiverged = host.ErrStateDiverged
 //
 // Any other error means that the result is unknown. It wraps [ErrNotSnapshotter] if the state machine has no snapshots, and
 // [ErrOffline] if there was no leader for [Consensus.Patience]. Otherwise it names the members that could not be compared,
-// for example because they are down, lag or run an earlier release.
+// for example because they are down or lag.
 func (g *handle) Verify(ctx context.Context) error {
 	const op = "groups: verify"
 	if err := g.checkUsable(ctx); err != nil {

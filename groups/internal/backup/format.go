@@ -85,12 +85,11 @@ type Header struct {
 	Missing   []MissingPart `json:"missing,omitzero"`   // parts that were damaged, and are stored as empty parts
 	Increment bool          `json:"increment,omitzero"` // the file lacks the content of some parts
 
-	// Manifest is the ID of the manifest that was written with the file. It is zero for a backup of a single group, and in the
-	// files of releases up to v0.7.
+	// Manifest is the ID of the manifest that was written with the file. It is zero for a backup of a single group, and if the
+	// manifest has no checksum.
 	Manifest id.ID `json:"manifest,omitzero"`
 
-	// KeepExpired becomes rollback.Backup.KeepExpired. Only the copy that a restore writes into a store has it. Releases up to
-	// v0.7 ignore it.
+	// KeepExpired becomes rollback.Backup.KeepExpired. Only the copy that a restore writes into a store has it.
 	KeepExpired bool `json:"keep_expired,omitzero"`
 
 	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs

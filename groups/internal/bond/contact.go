@@ -31,12 +31,19 @@ func (f echoFrame) append(dst []byte) []byte {
 	return binary.AppendUvarint(append(levelFrame{}.append(dst), response), uint64(f.sentAt))
 }
 
-// onEcho handles the body of a ping. It does nothing if the ping is not an echo.
-func (x *mux) onEcho(body []byte) {
+// onPing handles the body of a ping. It does nothing if the ping is not an echo. It ignores trailing bytes, which later versions
+// may add.
+func (x *mux) onPing(body []byte) error {
+	if len(body) == 0 {
+		return nil
+	}
 	var level, response uint32
 	var sentAt uint64
 	c := wirefmt.From(body)
 	wirefmt.Uint(&c, &level)
+	if c.Err() != nil {
+		return c.Err()
+	}
 	wirefmt.Uint(&c, &response)
 	wirefmt.Uint(&c, &sentAt)
 	switch {
@@ -46,6 +53,7 @@ func (x *mux) onEcho(body []byte) {
 	case response == 1 && sentAt <= uint64(x.echoRequested.Load()):
 		x.echoAnswered.Store(int64(sentAt))
 	}
+	return nil
 }
 
 // Echo returns the time since this node sent the latest echo request to which the peer has responded, or [Never]. It also

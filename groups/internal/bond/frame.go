@@ -44,7 +44,7 @@ const (
 //   - hello starts a handshake and names the channel on which the sender receives. All other frames carry the
 //     receiver's channel.
 //   - proof shows that the sender knows the key. Its nonce is the receiver's nonce. The optional MAC proves a second
-//     secret, and is sent only to peers of level 1 or higher.
+//     secret.
 //   - close rejects or closes a bond.
 //   - pulses carries the heartbeats of idle groups, and pulsed carries their responses.
 type frameKind byte
@@ -90,7 +90,7 @@ type pingFrame struct{}
 
 func (pingFrame) append(dst []byte) []byte { return append(dst, byte(kindPing)) }
 
-// levelFrame is a ping that carries the sender's [wire.Level]. Peers of level 0 treat it as an ordinary ping.
+// levelFrame is a ping that carries the sender's [wire.Level].
 type levelFrame struct{}
 
 func (levelFrame) append(dst []byte) []byte {
@@ -151,17 +151,6 @@ func decodePreface(body []byte) error {
 		return &link.CloseError{Code: link.CodeIncompatibleVersion}
 	}
 	return nil
-}
-
-// decodePing returns the level in a ping, and whether the ping has one. It ignores trailing bytes, which later versions
-// may add.
-func decodePing(body []byte) (level uint32, hasLevel bool, err error) {
-	if len(body) == 0 {
-		return 0, false, nil
-	}
-	c := wirefmt.From(body)
-	wirefmt.Uint(&c, &level)
-	return level, true, c.Err()
 }
 
 // decodeData returns the channel and the encoded message, which aliases body.

@@ -86,9 +86,6 @@ func (m *Mesh) sendProofLocked(l *localGroup, x *mux, f helloFrame) {
 	b.peerNonce = f.nonce
 	b.out = f.channel
 	mac, secondMAC := prove(m.env.Network, l, m.self, x.Peer, b.nonce, b.peerNonce)
-	if x.level.Load() == 0 && secondMAC != (handshake.Proof{}) {
-		mac, secondMAC = secondMAC, handshake.Proof{} // a level 0 peer accepts only one proof and has the old secret
-	}
 	x.Control((&proofFrame{channel: f.channel, nonce: b.peerNonce, mac: mac, commands: l.Commands, secondMAC: secondMAC}).append)
 }
 
@@ -111,7 +108,6 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 	}
 	b.peerCommands = f.commands
 	b.peerCommands.Type = unique.Make(b.peerCommands.Type).Value() // most members have the same type
-	b.level = int(x.level.Load())
 	delete(l.rejected, x.Peer)
 	b.since = time.Now()
 	b.isUp.Store(true)

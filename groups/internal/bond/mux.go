@@ -10,20 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/peerlink"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // mux multiplexes the bonds of all shared groups over the link to one peer.
 type mux struct {
 	*peerlink.Link
 	mesh *Mesh
-	// reorders reports whether the release of the peer expects urgent messages to overtake others.
-	reorders bool
 
 	// channels maps incoming channel numbers to bonds, with nil for closed channels. The slice is copied when it grows.
 	channels atomic.Pointer[[]atomic.Pointer[Bond]]
-
-	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
 	// echoRequested and echoAnswered hold echoFrame.sentAt of the latest request and of the latest response, or zero.
 	echoRequested, echoAnswered atomic.Int64
@@ -52,7 +47,6 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	x := &mux{
 		Link:       l,
 		mesh:       m,
-		reorders:   l.Stream.PeerVersions().Max >= transport.VersionFragments,
 		bonds:      make(map[id.ID]*Bond),
 		numbers:    make(map[id.ID]uint32),
 		waiting:    make(map[id.ID]helloFrame),
@@ -60,7 +54,7 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	}
 	x.channels.Store(new([]atomic.Pointer[Bond]))
 	x.Control(prefaceFrame{}.append)
-	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
+	x.Control(levelFrame{}.append) // before all proofs, so that the peer knows the level when a bond comes up
 	now := time.Now()
 	for _, l := range m.groups {
 		if _, listed := l.listed.find(x.Peer); listed && m.attemptDueLocked(l, x.Peer, now) {
@@ -200,13 +194,8 @@ func (x *mux) deliver(b *Bond, messages []wire.Message, bytes int) {
 func (x *mux) handle(k frameKind, body []byte) error {
 	switch k {
 	case kindPing:
-		level, hasLevel, err := decodePing(body)
-		if err != nil {
+		if err := x.onPing(body); err != nil {
 			return link.Violation("ping: %w", err)
-		}
-		if hasLevel {
-			x.level.Store(level)
-			x.onEcho(body)
 		}
 	case kindPulses:
 		if err := x.onPulses(body); err != nil {

@@ -83,7 +83,7 @@ func EachItem(data []byte, onRun func(session uint64, calls int), onItem func(nu
 //
 //	0, 8, milliseconds since 1970 as an unsigned varint
 //
-// Entries written by earlier versions have no timestamp.
+// A stored entry may have no timestamp.
 const (
 	stampKind = 8 // unique among the entry kinds that start with a zero byte
 	stampSize = 2 + binary.MaxVarintLen64

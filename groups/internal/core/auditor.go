@@ -23,9 +23,8 @@ type Screen interface {
 	// Observe records a call of the winning history. A nil call stands for calls that the log no longer has.
 	Observe(call *Item)
 
-	// Filter returns the payload to propose for a call of the losing history, and the number of writes that it has dropped from it.
-	// The number of commands stays the same.
-	Filter(call *Item) (payload []byte, dropped int)
+	// Filter returns the payload to propose for a call of the losing history. The number of commands stays the same.
+	Filter(call *Item) (payload []byte)
 }
 
 // SetAuditor sets the auditor, which is nil by default. The driver calls it before it passes the first event.

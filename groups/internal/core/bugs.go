@@ -17,16 +17,16 @@ type InjectedBugs struct {
 	KeepLease          bool // a leader keeps its lease during a leadership transfer
 	ForgetBallot       bool // a durable member forgets its bootstrap ballot on restart
 	NoLeaseMargin      bool // members campaign as soon as their promise expires: no bug, but the worst case for leases
-	AllVote            bool // a leader promotes volatile members alongside durable ones, as v0.2 does
-	MergeAll           bool // members do not detect history conflicts, as in v0.3
-	ForgetHistories    bool // an unjoined member forgets a history when its peers disconnect, as in v0.8
-	EraseWhenRemoved   bool // a removed member erases its log immediately, as in v0.8
-	ForgetPromotions   bool // new voters are reported at once, and the commit of a promotion is not synced, as in v0.9
-	HastyElections     bool // elections do not wait for the disks, as in v0.9
-	ReadyWithoutVote   bool // a new member is ready before it has the vote that the group needs, as in v0.10
-	KeepSilentVoters   bool // a silent voter keeps its vote while another voter departs, as in v0.10
-	SkipClaims         bool // a member bootstraps without a claim, as in v0.10
-	UndoRecoveries     bool // a recovered history loses a merge with the history that it has replaced, as in v0.11
+	AllVote            bool // a leader promotes volatile members alongside durable ones
+	MergeAll           bool // members do not detect history conflicts
+	ForgetHistories    bool // an unjoined member forgets a history when its peers disconnect
+	EraseWhenRemoved   bool // a removed member erases its log immediately
+	ForgetPromotions   bool // new voters are reported at once, and the commit of a promotion is not synced
+	HastyElections     bool // elections do not wait for the disks
+	ReadyWithoutVote   bool // a new member is ready before it has the vote that the group needs
+	KeepSilentVoters   bool // a silent voter keeps its vote while another voter departs
+	SkipClaims         bool // a member bootstraps without a claim
+	UndoRecoveries     bool // a recovered history loses a merge with the history that it has replaced
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed
@@ -34,7 +34,6 @@ type InjectedBugs struct {
 	ConfirmAnyTerm       bool // a read request from another term confirms the leader
 	JoinSentReads        bool // a read joins a request that has been sent
 
-	NoEarlyCommit    bool // a member neither sends nor understands announcements, as in v0.10
 	ReadAtCommit     bool // strong reads ignore the announced entries
 	AnnounceUnsynced bool // a leader announces entries before they are durable
 	CommitUnsynced   bool // a follower commits announced entries before they are durable

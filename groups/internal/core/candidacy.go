@@ -112,8 +112,8 @@ func (c *candidacy) conditionOf(row *member.Row) wire.Condition {
 	}
 }
 
-// ranksKnown reports whether the candidates among the voters are known. An earlier release would take the role back, or be a
-// candidate without announcing it.
+// ranksKnown reports whether the candidates among the voters are known. A voter that does not report its work could take the role
+// back, or be a candidate without announcing it.
 func (c *candidacy) ranksKnown() bool {
 	isUnknown := func(row *member.Row) bool {
 		canLead := row.Voter && c.bondedWith(row.Peer)

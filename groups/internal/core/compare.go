@@ -317,7 +317,7 @@ func (c *comparer) process(q *Request) (response Response, done bool) {
 	case c.peers[leader].comparesStates():
 		c.send(leader, m)
 	default:
-		text := "the leader, " + c.cfg.PeerName(leader) + ", runs an earlier release or has no snapshots, and cannot compare states"
+		text := "the leader, " + c.cfg.PeerName(leader) + ", has no snapshots, and cannot compare states"
 		return Response{Request: q, Outcome: FailedClosed, Failure: text}, true
 	}
 	return Response{}, false

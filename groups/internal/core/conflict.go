@@ -25,7 +25,7 @@ const (
 // A history is protected if it is on disk and expects more than one member. A quorum bootstraps such a group only once,
 // so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
 // leader freezes its history for the other or agrees to absorb it. This needs no extra state, because it follows from
-// the ancestry, the policy and the members, which every release stores. A restore also causes conflicts; see
+// the ancestry, the policy and the members. A restore also causes conflicts; see
 // restored_conflict.go. So does a merge that would discard a history on disk, because its log is compacted.
 //
 // Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
@@ -33,11 +33,6 @@ const (
 //	a <-> c    Hello       each reports a protected history, so both detect the conflict
 //	b -> a, c  MergeOrder  repeated until the histories have merged or the operator cancels
 //	a <-> c    the protocol in merge.go
-//
-// Releases up to v0.3 merge all histories and do not report whether theirs is on disk. Their history counts as
-// protected if they expect more than one member. Their leader does not freeze for a history that is itself frozen, so
-// hellos to them report this history as frozen. Two leaders that both run such a release cannot be stopped from
-// merging.
 type conflictDetector struct {
 	component
 	// ordered maps each history that an operator wants to merge with to the time of the last order.
@@ -75,8 +70,6 @@ func (e *env) peerProtected(h *wire.Hello) bool {
 		return false
 	case !namesHistory(h) || e.hasEnded(h.HistoryID): // the members of a merged history are about to join its successor
 		return false
-	case h.Condition&wire.DetectsConflicts == 0: // v0.3 or earlier; see conflictDetector
-		return h.Expect > 1
 	default:
 		return h.Condition&wire.Protected != 0
 	}
@@ -145,15 +138,6 @@ func (c *conflictDetector) bothProtected(h *wire.Hello) bool {
 	return c.peerProtected(h) && c.protected()
 }
 
-// detectedBy reports whether the release of a peer detects its conflict with this member's history.
-func (c *conflictDetector) detectedBy(h *wire.Hello) bool {
-	if !c.isOtherInstallation(h) {
-		return h.Condition&wire.CountsDrops != 0 // earlier releases discard a compacted history
-	}
-	// A release that detects conflicts but not restores knows only the conflict between two protected histories.
-	return h.Condition&wire.DetectsRestores != 0 || (h.Condition&wire.DetectsConflicts != 0 && c.bothProtected(h))
-}
-
 // blocks reports whether a conflict prevents a merge with the history of a peer.
 func (c *conflictDetector) blocks(p *peer) bool {
 	return c.conflictsWith(p) && !c.isOrdered(p.hello.HistoryID)
@@ -210,7 +194,7 @@ func (c *conflictDetector) mayMergeInto(p *peer) bool {
 }
 
 // annotateHello adds the fields that the receiver of m needs to detect a conflict.
-func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
+func (c *conflictDetector) annotateHello(m *wire.Hello) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
@@ -226,14 +210,10 @@ func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 		m.Condition |= wire.Unused
 		c.announcedUnused = true
 	}
-	// The peer would start a merge, unless it sees this history as frozen.
-	if c.blocks(to) && !c.detectedBy(to.hello) {
-		m.Frozen = true
-	}
 }
 
 // rejectAbsorb rejects a request to absorb another history. It responds like a frozen history with the lowest
-// possible key, which makes leaders of all releases thaw their history immediately.
+// possible key, which makes the other leader thaw its history immediately.
 func (c *conflictDetector) rejectAbsorb(from id.PeerID, m *wire.Absorb) {
 	c.send(from, &wire.Verdict{HistoryID: m.From, Of: c.historyID, Attempt: m.Attempt, Verdict: wire.Busy, Forced: math.MaxUint64})
 }
@@ -365,8 +345,7 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	q.lastAttempt, q.sent = c.now, true
 	m := &wire.MergeOrder{Own: q.history, Other: q.History}
 	c.onOrder(m)
-	// Earlier releases cannot decode the order.
-	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Condition&wire.DetectsConflicts != 0 }) {
+	for _, peerID := range c.bondedIf((*peer).introduced) {
 		c.send(peerID, m)
 	}
 	return a, false

@@ -58,7 +58,7 @@ func TestDirectRound(t *testing.T) {
 	if next.Confirms(request, response) {
 		t.Error("the response confirms the round in a later term")
 	}
-	// A voter of an earlier release, or a voter whose engine has to handle the heartbeat, responds through raft.
+	// A voter whose engine has to handle the heartbeat responds through raft.
 	third, _ := l.startDirect(3)
 	voter.eng.Receive(c.now, l.peer, third)
 	c.onMessage = func(m wire.Message) {

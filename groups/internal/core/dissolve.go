@@ -42,7 +42,7 @@ func (mg *merger) onDissolved(x wire.Gone) {
 		mg.dissolution = &dissolution{gone: x}
 		mg.statusChanged()
 	}
-	// The first peer may have restarted or run an earlier release, and a later one may know the number.
+	// The first peer may have restarted, and a later one may know the number.
 	if d := mg.dissolution; d.gone.Dropped.Bound == wire.Uncounted && !d.saving && !d.saved {
 		d.gone.Dropped = x.Dropped
 	}

@@ -72,7 +72,7 @@ func inAuditOrder(calls []loggedCall) []loggedCall {
 // sendAudit asks the winning leader for the effects of the reproposed calls. It returns false if no audit is needed or possible.
 func (mg *merger) sendAudit(to id.PeerID, act genesis.Action) bool {
 	out := &mg.tracker.outgoing
-	if len(out.unaudited) == 0 || !mg.peers[to].announces(wire.CountsDrops) {
+	if len(out.unaudited) == 0 || !mg.peers[to].hasSentHello() {
 		return false
 	}
 	m := &wire.Audit{HistoryID: act.Target, From: mg.historyID, Attempt: act.Attempt}

@@ -117,7 +117,7 @@ func (e *earlyCommit) announce() {
 	}
 }
 
-// mayAnnounce reports whether the group is in a state that the proof covers, and all connected voters understand announcements.
+// mayAnnounce reports whether the group is in a state that the proof covers, and all connected voters have sent a hello.
 func (e *earlyCommit) mayAnnounce() bool {
 	// Two members are a quorum of at most three voters. An undelivered entry without calls may change the voters or freeze the history.
 	if len(e.conf.Voters) > len(e.recipients)+1 || e.delivered < e.barrier {
@@ -125,19 +125,16 @@ func (e *earlyCommit) mayAnnounce() bool {
 	}
 	// A recovery or a merge may replace this history, and the proof does not cover that.
 	// takesPartInReads is false during a recovery, and the merger is not idle while another history is known.
-	if !e.r.takesPartInReads() || !e.r.merger.idle() || e.cfg.Bugs.NoEarlyCommit {
+	if !e.r.takesPartInReads() || !e.r.merger.idle() {
 		return false
 	}
 	for _, voter := range e.conf.Voters {
-		if p := e.peers[e.table.Get(voter).Peer]; p.isUp() && !p.commitsEarly() {
+		if p := e.peers[e.table.Get(voter).Peer]; p.isUp() && !p.introduced() {
 			return false
 		}
 	}
 	return true
 }
-
-// commitsEarly reports whether a peer understands announcements. The condition from an earlier bond may predate a rollback.
-func (p *peer) commitsEarly() bool { return p.introduced() && p.announces(wire.CommitsEarly) }
 
 // wanted reports whether a voter should get an announcement now. Unless both sides have Config.EarlyCommit, it must neither
 // complete a call before the leader's commit, nor cost a message, nor delay reads.

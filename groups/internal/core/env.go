@@ -51,7 +51,7 @@ type peer struct {
 	lastAck appendAck // the latest acknowledgment of an append on this bond
 
 	commandType  string           // the peer's Config.Type
-	condition    wire.Condition   // from its last hello; zero if unknown or its release sends none
+	condition    wire.Condition   // from its last hello; zero if unknown
 	preference   statedPreference // from its last hello
 	zone         string           // from its last hello
 	stalledSince time.Duration    // time since which its disk has been stalled, or zero
@@ -83,6 +83,9 @@ func (p *peer) unjoined() bool { return p.announcesHistory(wire.HistoryID{}) }
 
 // announces reports whether the last hello of a peer, which may be nil, had a condition.
 func (p *peer) announces(c wire.Condition) bool { return p != nil && p.condition&c != 0 }
+
+// hasSentHello reports whether a peer, which may be nil, has sent a hello on this bond or an earlier one. Its condition is then known.
+func (p *peer) hasSentHello() bool { return p.introduced() || p.announces(wire.ConditionPresent) }
 
 // halted reports whether the engine was stopped or has failed. It must then accept no work, because Flush no longer does any, and its
 // state may be inconsistent.

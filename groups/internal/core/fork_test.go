@@ -75,8 +75,8 @@ func TestForkSurvivesCrashOfItsCreator(t *testing.T) {
 	}
 }
 
-// Following a fork requires its ancestry, which the member requests again if it was lost. A survivor of an earlier
-// release never sends it, and the member then joins with an empty state machine.
+// Following a fork requires its ancestry, which the member requests again if it was lost. If it never
+// arrives, the member joins with an empty state machine.
 func TestFollowForkWithLostAncestry(t *testing.T) {
 	for name, lost := range map[string]int{"none is lost": 0, "one is lost": 1, "all are lost": 1000} {
 		t.Run(name, func(t *testing.T) {

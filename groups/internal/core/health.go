@@ -405,15 +405,10 @@ func (hm *healthMonitor) tickDisks() {
 	hm.statusChanged()
 }
 
-// stalledSince returns the time since which the disk of another connected member has been stalled, or zero. Members
-// that run v0.2 do not report stalls, so the leader infers them from the progress of their logs.
+// stalledSince returns the time since which the disk of another connected member has been stalled, or zero.
 func (hm *healthMonitor) stalledSince(row *member.Row) time.Duration {
-	switch p := hm.peers[row.Peer]; {
-	case row.ID == hm.self || !p.introduced():
-		return 0
-	case p.condition == 0 && hm.logStalled(row.ID):
-		return hm.behind[row.ID].since
-	default:
+	if p := hm.peers[row.Peer]; row.ID != hm.self && p.introduced() {
 		return p.stalledSince
 	}
+	return 0
 }

@@ -41,7 +41,7 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 		p = new(peer)
 		r.peers[peerID] = p
 	}
-	// Unsent messages belong to the previous bond. The peer may now run an earlier release, which cannot decode them.
+	// Unsent messages belong to the previous bond. The peer may have restarted, and may run another release.
 	r.out.Send = slices.DeleteFunc(r.out.Send, func(e Envelope) bool { return e.To == peerID })
 	r.lastBond++
 	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands,
@@ -133,7 +133,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		m.Condition |= wire.HadBackup
 	}
 	p.sentClocks = h.clocks
-	h.r.conflicts.annotateHello(m, p)
+	h.r.conflicts.annotateHello(m)
 	h.r.uptime.annotateHello(m, p)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
@@ -152,7 +152,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
-	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters | h.r.candidacy.condition()
+	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters | wire.CommitsEarly | h.r.candidacy.condition()
 	c |= wire.Delays{Sync: h.r.disk.latency(), Lag: h.r.lag.recent.value}.Condition()
 	if h.r.lag.cause != NotLagging {
 		c |= wire.Lagging
@@ -178,9 +178,6 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.bootstrapper.claim.version != 0 {
 		c |= wire.ClaimsBootstrap
 	}
-	if !h.cfg.Bugs.NoEarlyCommit {
-		c |= wire.CommitsEarly
-	}
 	if h.cfg.EarlyCommit {
 		c |= wire.WantsEarlyCommit
 	}
@@ -202,7 +199,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.reclaimer.disk.Full {
 		c |= wire.DiskFull
 	} else if h.r.compactor.memory.Full {
-		c |= wire.DiskFull | wire.MemoryFull // earlier releases then also stop adding data
+		c |= wire.DiskFull | wire.MemoryFull // the other members stop adding data for DiskFull
 	}
 	if h.cfg.Durable && h.r.joiner.knowsHistory() {
 		c |= wire.KnowsHistory

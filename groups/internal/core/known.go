@@ -35,12 +35,8 @@ func (j *joiner) observeHistory(h *wire.Hello) {
 	}
 }
 
-// announcesDurableHistory reports whether the history of a peer is known to have durable members. Releases up to v0.7 report
-// that only for protected histories.
+// announcesDurableHistory reports whether the history of a peer has durable members.
 func announcesDurableHistory(h *wire.Hello) bool {
-	if h.Condition&wire.DetectsRestores == 0 {
-		return h.Condition&wire.Protected != 0
-	}
 	return h.Condition&wire.InMemory == 0
 }
 

@@ -153,8 +153,8 @@ func (lm *lagMonitor) excessCause() LagCause {
 func (lm *lagMonitor) smallestPeerLag() time.Duration {
 	smallest := wire.MaxDelay
 	for p := range lm.workingVoters {
-		if !p.announces(wire.HasDelays) {
-			continue // an earlier release announces no lag, which must not count as zero
+		if !p.hasSentHello() {
+			continue // its lag is unknown, and must not count as zero
 		}
 		if !p.hello.Leader.IsZero() && lm.now-p.lastSeen < lm.responseTimeout(lagPeriod) {
 			smallest = min(smallest, p.condition.Delays().Lag)

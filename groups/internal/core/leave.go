@@ -272,7 +272,7 @@ func (d *departure) state() (s departureState) {
 
 // holdsVote reports whether this member votes in a quorum that can still remove it, and of which another voter stays. That removal
 // can take an election and the demotion of a crashed voter, and the group may never have a quorum again without it. A leader that is alive
-// gets only leaveTimeout, because one of v0.10 or earlier does not demote that voter.
+// gets only leaveTimeout, so that it cannot delay the departure without limit.
 func (d *departure) holdsVote() bool {
 	if d.leaderResponds() && d.now-max(d.since, d.r.leaderChangedAt) >= d.timeout(leaveTimeout) {
 		return false
@@ -423,10 +423,10 @@ func (d *departure) awaitsSpare() bool {
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
-		// p is nil if the known leader is on this node, which has no entry in peers. This member does not lead, so no leader
-		// can move its vote.
-		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) {
-			return false // a leader that announces no conditions does not support Closing
+		// The known leader may be on this node, which has no entry in peers. This member does not lead, so no leader
+		// can move its vote then.
+		if ok && !d.peers[leader].hasSentHello() {
+			return false
 		}
 		if !ok && d.now-d.r.leaderChangedAt >= d.r.election.timeout() {
 			return false // only a leader can move the vote, and an election would have finished by now

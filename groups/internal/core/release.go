@@ -11,8 +11,8 @@ import (
 
 // An in-memory member that has no room for two states releases its state during a fetch. It keeps its log and its vote, which
 // the quorum may need, but it cannot apply entries. If a new leader still has the entries that the member lacks, the member
-// ignores them, and that leader compacts them so that raft sends a snapshot. As a last resort, for example under a leader of
-// v0.9, the member accepts the entries and rejoins; see [Replica.commit].
+// ignores them, and that leader compacts them so that raft sends a snapshot. As a last resort,
+// the member accepts the entries and rejoins; see [Replica.commit].
 
 // releasedTimeout is how long a member without a state ignores entries, in addition to an election timeout.
 const releasedTimeout = 15 * time.Second

@@ -31,8 +31,7 @@ func (c *conflictDetector) ownOrigin() origin {
 	}
 }
 
-// originOf describes the history of a peer. Releases up to v0.7 do not set InMemory, so their histories count as on disk. h may
-// be nil.
+// originOf describes the history of a peer. h may be nil.
 func (c *conflictDetector) originOf(h *wire.Hello) origin {
 	// A history that has merged into another is in no conflict, even if a peer that has missed the merge still announces it.
 	inLiveHistory := h != nil && !h.HistoryID.IsZero() && !c.hasEnded(h.HistoryID)

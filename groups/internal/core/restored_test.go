@@ -8,11 +8,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-const (
-	conditionV07     = wire.ConditionPresent | wire.DetectsConflicts
-	conditionCurrent = conditionV07 | wire.DetectsRestores
-)
-
 func seededFrom(seed byte) []wire.Parent {
 	return []wire.Parent{{HistoryID: HistoryID{seed}, Reason: wire.Restored}}
 }
@@ -26,28 +21,24 @@ func TestConflictsOfRestoredHistory(t *testing.T) {
 	r.ancestry.Parents = seededFrom(1)
 	fork := append([]wire.Parent{{HistoryID: r.historyID, Reason: wire.Ordered}}, seededFrom(1)...)
 	for name, x := range map[string]struct {
-		peer                        wire.Hello
-		startFrom, conflict, frozen bool
+		peer                wire.Hello
+		startFrom, conflict bool
 	}{
-		"old host":             {peer: wire.Hello{Condition: conditionCurrent, Commands: 1}, conflict: true},
-		"old host with v0.7":   {peer: wire.Hello{Condition: conditionV07, Commands: 1}, conflict: true, frozen: true},
-		"old host with v0.2":   {peer: wire.Hello{Commands: 1}, conflict: true, frozen: true},
-		"old host, StartFrom":  {peer: wire.Hello{Condition: conditionCurrent, Commands: 1}, startFrom: true, conflict: true},
-		"empty":                {peer: wire.Hello{Condition: conditionCurrent}},
-		"in memory":            {peer: wire.Hello{Condition: conditionCurrent | wire.InMemory, Commands: 1}},
-		"stranded":             {peer: wire.Hello{Condition: conditionCurrent | wire.Stranded, Commands: 1}},
-		"fork":                 {peer: wire.Hello{Condition: conditionCurrent, Parents: fork}},
-		"other seed":           {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(2), Expect: 3}, conflict: true},
-		"same seed":            {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1)}, conflict: true},
-		"same seed, StartFrom": {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1)}, startFrom: true},
-		"same seed, no quorum": {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1), Expect: 3}},
+		"old host":             {peer: wire.Hello{Commands: 1}, conflict: true},
+		"old host, StartFrom":  {peer: wire.Hello{Commands: 1}, startFrom: true, conflict: true},
+		"empty":                {peer: wire.Hello{}},
+		"in memory":            {peer: wire.Hello{Condition: wire.InMemory, Commands: 1}},
+		"stranded":             {peer: wire.Hello{Condition: wire.Stranded, Commands: 1}},
+		"fork":                 {peer: wire.Hello{Parents: fork}},
+		"other seed":           {peer: wire.Hello{Parents: seededFrom(2), Expect: 3}, conflict: true},
+		"same seed":            {peer: wire.Hello{Parents: seededFrom(1)}, conflict: true},
+		"same seed, StartFrom": {peer: wire.Hello{Parents: seededFrom(1)}, startFrom: true},
+		"same seed, no quorum": {peer: wire.Hello{Parents: seededFrom(1), Expect: 3}},
 	} {
 		x.peer.HistoryID, r.cfg.HasSeed = HistoryID{9}, x.startFrom
-		var sent wire.Hello
 		p := &peer{up: true, hello: &x.peer}
-		r.conflicts.annotateHello(&sent, p)
-		if conflict := r.conflicts.conflictsWith(p); conflict != x.conflict || sent.Frozen != x.frozen {
-			t.Errorf("%s: conflict: %v, announced as frozen: %v", name, conflict, sent.Frozen)
+		if conflict := r.conflicts.conflictsWith(p); conflict != x.conflict {
+			t.Errorf("%s: conflict: %v", name, conflict)
 		}
 	}
 }

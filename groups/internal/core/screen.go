@@ -31,9 +31,6 @@ type replayScreen struct {
 	// replayed holds the loser's calls that this leader has queued, by session, so that catchUp does not observe them as writes of
 	// the winner. The calls that an earlier leader has replayed are missing here. That is safe: the screen then only drops more.
 	replayed map[uint64]wire.CallRange
-	dropped  uint64 // number of dropped writes, including those that had failed in the losing history
-	// senderCounts is set if the losing leader counts the dropped writes itself. It may have disconnected when the merge is finalized.
-	senderCounts bool
 }
 
 // protectsWrites reports whether the commands of a peer's history must not change what this history has written.
@@ -111,9 +108,7 @@ func (s *replayScreen) filter(m *wire.Repropose, l *leaderState) *wire.Repropose
 		if c.Number <= l.LastOf(c.Session) {
 			continue // the history has the call, from an earlier message or from its own caller
 		}
-		var dropped int
-		c.Payload, dropped = s.Filter(&Item{Count: int(c.Count), Payload: c.Payload, Types: l.tail.policy.Types})
-		s.dropped += uint64(dropped)
+		c.Payload = s.Filter(&Item{Count: int(c.Count), Payload: c.Payload, Types: l.tail.policy.Types})
 		r, ok := s.replayed[c.Session]
 		if !ok {
 			r.First = c.Number
@@ -141,10 +136,10 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 	case old.attempt != m.Attempt && !old.protects && mg.protectsWrites(p.hello):
 		// The service had no writes when the earlier attempt started, so the old screen would let the loser erase its data.
 		x.screen = mg.newReplayScreen(p.hello)
-		x.screen.dropped, x.screen.replayed = old.dropped, old.replayed // The earlier attempt's calls are still the loser's.
-		x.screen.Unalign()                                              // The new screen has not seen their edits of a list.
+		x.screen.replayed = old.replayed // The earlier attempt's calls are still the loser's.
+		x.screen.Unalign()               // The new screen has not seen their edits of a list.
 	}
-	x.screen.attempt, x.screen.senderCounts = m.Attempt, p.announces(wire.CountsDrops)
+	x.screen.attempt = m.Attempt
 	x.pinned, x.pinnedUntil = cmp.Or(x.pinned, mg.commitIndex), mg.now+pinTimeout
 	if err := x.screen.catchUp(l); err != nil {
 		return nil, false
@@ -152,15 +147,11 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 	return x.screen.filter(m, l), true
 }
 
-// onAbsorbed releases the leader's state for a merge that is finalized. A leader of an earlier release cannot count what the screen
-// has dropped from its history, so this member reports it instead. It does not know which other commands have failed only here.
+// onAbsorbed releases the leader's state for a merge that is finalized.
 func (mg *merger) onAbsorbed(from wire.HistoryID) {
 	x := mg.tracker.incoming[from]
 	if x == nil || x.screen == nil {
 		return
-	}
-	if n := x.screen.dropped; n > 0 && !x.screen.senderCounts {
-		mg.out.Events = append(mg.out.Events, Event{Kind: EventDropped, From: from, Into: mg.historyID, Dropped: wire.Drops{Writes: n, Bound: wire.Uncounted}})
 	}
 	x.screen = nil
 	x.pinned, x.pinnedUntil = 0, 0

@@ -133,7 +133,7 @@ func TestScreenFollowsAncestry(t *testing.T) {
 				l.eng.ancestry.Policy.Expect = 0
 			}
 			if c.loserExpected {
-				l.loser.hello.Condition = wire.DetectsConflicts | wire.Protected
+				l.loser.hello.Condition = wire.Protected
 			}
 			l.eng.ancestry.HistoryID = winner
 			l.eng.ancestry.Parents, l.loser.hello.Parents = c.own, c.theirs
@@ -180,7 +180,6 @@ func TestScreenIsReplacedAfterFirstWrite(t *testing.T) {
 
 	l.replay(3, reproposedCall(7, 4, "c"))
 	l.want("protect unalign observe:own filter:c")
-	expect(t, "the dropped writes", l.eng.merger.tracker.incoming[losingHistory].screen.dropped, 1)
 }
 
 // The sender must retry while the leader lacks something that the screen needs.
@@ -210,38 +209,19 @@ func TestScreenSeesUnwrittenEntry(t *testing.T) {
 	l.want("protect observe:logged observe:proposed filter:a")
 }
 
-// The winner keeps its log during a merge. At the end, it reports the dropped writes if the losing leader cannot count them.
+// The winner keeps its log until the end of a merge.
 func TestScreenEnds(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		payload string
-		sender  wire.Condition
-		want    []wire.Drops
-	}{
-		"earlier release": {"drop", 0, []wire.Drops{{Writes: 1, Bound: wire.Uncounted}}},
-		"nothing dropped": {"a", 0, nil},
-		"sender counts":   {"drop", wire.CountsDrops, nil},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := newScreenLab(t)
-			mg, start := l.eng.merger, l.eng.commitIndex
-			l.loser.condition = c.sender
-			for number := range uint64(2) {
-				l.replay(1, reproposedCall(7, 1, c.payload), reproposedCall(8, number+1, "b"))
-				l.flush()
-				expect(t, "the pinned index", mg.tracker.pin(), start)
-			}
-			mg.out.Events = nil
-			mg.onAbsorbed(losingHistory)
-			mg.onAbsorbed(losingHistory)
-			var reported []wire.Drops
-			for _, e := range mg.out.Events {
-				reported = append(reported, e.Dropped)
-			}
-			expect(t, "the reported drops", reported, c.want)
-			expect(t, "the pinned index at the end", mg.tracker.pin(), 0)
-		})
+	l := newScreenLab(t)
+	mg, start := l.eng.merger, l.eng.commitIndex
+	for number := range uint64(2) {
+		l.replay(1, reproposedCall(7, 1, "drop"), reproposedCall(8, number+1, "b"))
+		l.flush()
+		expect(t, "the pinned index", mg.tracker.pin(), start)
 	}
+	mg.onAbsorbed(losingHistory)
+	mg.onAbsorbed(losingHistory)
+	expect(t, "the pinned index at the end", mg.tracker.pin(), 0)
 }
 
 // The screen learns once that the log no longer has some of the winner's calls.

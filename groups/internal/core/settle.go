@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/recovery"
-	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
 // voterChange keeps a change of the voters out of the status until any quorum of the new voters can elect a leader.
@@ -30,8 +29,8 @@ type voterChange struct {
 
 // onChange handles a committed entry that has changed the vote of a member.
 func (v *voterChange) onChange(previous member.Row) {
-	// A leader of an earlier release appends no empty entry, so its followers have nothing to wait for.
-	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
+	// A follower that has not heard from a leader, as during a replay, cannot expect the empty entry.
+	settles := v.isLeader() || v.peers[v.leaderPeer()].hasSentHello()
 	if v.table.Get(v.self) == nil {
 		// A member outside the table waits only for the confirmation of its own removal, and only if the last voter may need it.
 		settles = previous.ID == v.self && !v.r.departure.confirmed && v.hasSoleDurablePartner()

@@ -43,9 +43,8 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 	if s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay {
 		return false // the leader cannot commit a marker, or the snapshot takes too long
 	}
-	// Raft does not report for which member it reads entries, so all new members must want the snapshot. The other members must keep
-	// their logs, which a merge needs.
-	return sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
+	// Raft does not report for which member it reads entries, so all new members must want the snapshot.
+	return sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew()
 }
 
 // skipsLog reports whether this member asks for a snapshot instead of a large log. It gives up after two consecutive failures.
@@ -69,19 +68,6 @@ func (s *snapshotSender) fallBackToLog() {
 	for _, id := range members {
 		s.rn.Step(&raftpb.Message{Type: new(raftpb.MsgAppResp), From: &id, To: new(s.self), Term: new(s.term), Index: new(uint64(firstIndex))})
 	}
-}
-
-// membersDeferCompaction reports whether all members on disk are known to keep their logs after an additional snapshot.
-// Members of v0.8 and earlier compact up to every snapshot that they have stored.
-func (s *snapshotSender) membersDeferCompaction() bool {
-	all := true
-	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
-		// Only members on disk store snapshots. This member runs a release that defers compaction, and gets no hello from itself.
-		if row := s.table.Get(id); row != nil && row.Durable && id != s.self {
-			all = all && s.peers[row.Peer].announces(wire.DefersCompaction)
-		}
-	})
-	return all
 }
 
 // onlyObserversAreNew reports whether there are members without known entries, and all of them are observers that skip the log.

@@ -70,23 +70,11 @@ func (s *snapshotSender) offer() *snapshot {
 	if err != nil {
 		return nil
 	}
-	sn := s.r.snapshots.offer(first, s.installable, s.r.leader.stuck())
+	sn := s.r.snapshots.offer(first, s.r.leader.stuck())
 	if sn != nil && !covers(sn.conf, s.conf) && s.skipsLogAfter(sn.index) {
 		return nil // a member that was added since would have to replay too much
 	}
 	return sn
-}
-
-// installable reports whether all members can install a snapshot with the given configuration. Members that run an earlier
-// release must be listed in it.
-func (s *snapshotSender) installable(conf *raftpb.ConfState) bool {
-	for _, row := range s.table.All() {
-		addedLater := row.ID != s.self && !inConf(conf, row.ID)
-		if addedLater && !s.peers[row.Peer].announces(wire.TakesOlderSnapshots) {
-			return false
-		}
-	}
-	return true
 }
 
 // appendReference encodes the data of a MsgSnap: the root, and a byte that is 1 if the snapshot was forced and so has

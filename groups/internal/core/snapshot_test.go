@@ -69,24 +69,22 @@ func TestInheritedSnapshotStays(t *testing.T) {
 	expect(t, "divergences", len(s.out.Diverged), 0)
 }
 
-// A snapshot is offered if it is agreed, includes all members, and the log continues from it.
+// A snapshot is offered if it is agreed and the log continues from it.
 func TestOfferedSnapshot(t *testing.T) {
 	t.Parallel()
 	conf := &raftpb.ConfState{Voters: []uint64{1, 2}}
 	for name, x := range map[string]struct {
 		first  uint64
-		conf   *raftpb.ConfState
 		forced bool
 		agreed bool
 		alone  bool
 		want   bool
 	}{
-		"suitable":                 {first: 11, conf: conf, agreed: true, want: true},
-		"not agreed":               {first: 11, conf: conf},
-		"log compacted past it":    {first: 12, conf: conf, agreed: true},
-		"a member is new":          {first: 11, conf: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}}, agreed: true},
-		"forced, with a quorum":    {first: 11, conf: conf, forced: true},
-		"forced, without a quorum": {first: 11, conf: conf, forced: true, alone: true, want: true},
+		"suitable":                 {first: 11, agreed: true, want: true},
+		"not agreed":               {first: 11},
+		"log compacted past it":    {first: 12, agreed: true},
+		"forced, with a quorum":    {first: 11, forced: true},
+		"forced, without a quorum": {first: 11, forced: true, alone: true, want: true},
 	} {
 		s := &snapshots{env: newEnv()}
 		s.add(snapshot{index: 10, conf: conf, forced: x.forced})
@@ -94,7 +92,7 @@ func TestOfferedSnapshot(t *testing.T) {
 		if x.agreed {
 			s.agree(10, Root{1})
 		}
-		if got := s.offer(x.first, func(c *raftpb.ConfState) bool { return covers(c, x.conf) }, x.alone) != nil; got != x.want {
+		if got := s.offer(x.first, x.alone) != nil; got != x.want {
 			t.Errorf("%s: offered %v", name, got)
 		}
 	}

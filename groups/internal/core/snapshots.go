@@ -56,7 +56,7 @@ import (
 // serves it. A follower forces a snapshot if only its own store needs one; see reclaim.go.
 //
 // The engine's state includes the ancestry and the members, so a fork cannot reproduce the roots that it inherits. It
-// therefore removes the markers from its log (forker.inherit). Earlier releases keep them, and a member that replays such
+// therefore removes the markers from its log (forker.inherit). A stored log may still have them, and a member that replays such
 // a log discards the snapshot when it reaches the inherited root (snapshots.invalidate).
 //
 // Snapshots are deleted some time after their last use.
@@ -253,7 +253,7 @@ func (s *snapshots) agree(index uint64, root Root) {
 }
 
 // invalidate gives up the snapshot for the marker at index, whose root was agreed in a parent history. The snapshot cannot
-// match that root, and it cannot get another, because members of earlier releases verify it against the first.
+// match that root, and it cannot get another, because the log already holds the first.
 func (s *snapshots) invalidate(index uint64) {
 	for _, sn := range s.all {
 		if sn.awaitsRoot(index) {
@@ -272,13 +272,12 @@ func (s *snapshots) checkRoot(sn *snapshot) {
 }
 
 // offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
-// snapshot ends, and installable must accept the snapshot's configuration. If stuck is set, the leader cannot commit a root, so a
-// forced snapshot is acceptable.
-func (s *snapshots) offer(logFirst uint64, installable func(*raftpb.ConfState) bool, stuck bool) *snapshot {
+// snapshot ends. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
+func (s *snapshots) offer(logFirst uint64, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
 		lastResort := stuck && sn.forced && sn.intact()
 		ready := sn.offerable() || lastResort
-		if ready && sn.index+1 >= logFirst && installable(sn.conf) {
+		if ready && sn.index+1 >= logFirst {
 			return sn
 		}
 	}

@@ -60,11 +60,7 @@ func (k *timekeeper) walls() (w clock.Walls, complete bool) {
 		}
 	}
 	voters := len(k.conf.GetVoters())
-	quorum := genesis.Quorum(voters)
-	if heard >= quorum {
-		quorum = min(quorum, len(walls)) // earlier releases send no wall clock
-	}
-	return clock.Summarize(walls, quorum), heard == voters
+	return clock.Summarize(walls, genesis.Quorum(voters)), heard == voters
 }
 
 // wallOf estimates the wall clock of a member. heard is false if the member has sent no hello on its current bond. The
@@ -250,7 +246,7 @@ func (k *timekeeper) process(q *Request) (a Response, done bool) {
 		if k.timeNow().Near(k.clocks.Wall, clock.Tolerance) {
 			return Response{Request: q}, true
 		}
-		if obstacle := k.whyNotAdvance(k.peers[leader]); obstacle != "" {
+		if obstacle := k.whyNotAdvance(); obstacle != "" {
 			return fail(FailedClosed, obstacle)
 		}
 		q.sent, q.wall = true, k.clocks.Wall
@@ -259,27 +255,21 @@ func (k *timekeeper) process(q *Request) (a Response, done bool) {
 	m := &wire.AdvanceTime{HistoryID: k.historyID, To: k.clocks.Wall}
 	if k.isLeader() {
 		k.onAdvanceTime(m)
-	} else if k.peers[leader].sendsWall() {
+	} else {
 		k.send(leader, m)
 	}
 	return Response{}, false
 }
 
 // whyNotAdvance explains why the group time cannot advance to this member's wall clock, or returns an empty string.
-// leader is nil if this member is the leader.
-func (k *timekeeper) whyNotAdvance(leader *peer) string {
+func (k *timekeeper) whyNotAdvance() string {
 	w, _ := k.walls()
 	switch ahead := time.Duration(k.timeNow() - k.clocks.Wall); {
 	case !w.AgreeWith(k.clocks.Wall):
 		return "the clocks of a quorum of the voters do not agree with this node's clock; correct the clocks first"
 	case ahead > 0:
 		return fmt.Sprintf("the group's time is %s ahead of the clocks, and cannot be set back", humanize.Duration(ahead))
-	case !k.isLeader() && !leader.sendsWall():
-		return "the leader runs a release that cannot advance the time; upgrade it first"
 	default:
 		return ""
 	}
 }
-
-// sendsWall reports whether the peer's release sends its wall clock and understands AdvanceTime.
-func (p *peer) sendsWall() bool { return p.condition&wire.HasWall != 0 }

@@ -91,8 +91,7 @@ func (ms *membership) isVolatile(row *member.Row) bool {
 		return !ms.cfg.VoteInMemory
 	default:
 		// The condition outlives the bond, so a disconnected member counts as it last announced.
-		hasSentHello := p.introduced() || (p != nil && p.condition != 0)
-		return hasSentHello && !p.announces(wire.WantsVote)
+		return p.hasSentHello() && !p.announces(wire.WantsVote)
 	}
 }
 

@@ -42,14 +42,14 @@ type Key struct {
 	ID        ID
 }
 
-// Side describes one of two histories that have met. If either leader runs v0.11 or earlier, both sides have only a Key,
+// Side describes one of two histories that have met. Until both leaders have sent a hello, both sides have only a Key,
 // so that the leaders agree.
 type Side struct {
 	Key
 	Branch   Branch        // its forks since the histories diverged
 	Standing wire.Standing // what it has done since the other side's forks
 	// Protected is set if the history is on disk, expects several members, has writes, and has no common ancestor with the other side.
-	// It is false on both sides if either leader runs v0.13 or earlier.
+	// It is false on both sides if either leader runs v0.13.
 	Protected bool
 }
 

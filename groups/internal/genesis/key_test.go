@@ -38,7 +38,7 @@ func TestOutranks(t *testing.T) {
 		"availability, further commands":         {with(old, ahead), available},
 		"the hosts of a recovery were replaced":  {later, with(recovered, ahead)},
 		"an old host was recovered to merge":     {with(recovered, kept), larger},
-		"with a leader of v0.11":                 {old, Side{Key: recovered.Key}},
+		"with only a key":                        {old, Side{Key: recovered.Key}},
 	} {
 		if !c.winner.Outranks(c.loser) || c.loser.Outranks(c.winner) {
 			t.Errorf("%s: %+v does not outrank %+v", name, c.winner, c.loser)

@@ -86,7 +86,7 @@ type Entry struct {
 }
 
 // DissolveEntry returns the Dissolve entry of an attempt. common is the raft index up to which both logs are identical. The number of
-// dropped writes takes the place of the key, which earlier releases ignore in this entry and leave zero.
+// dropped writes takes the place of the key, which may be zero in a stored entry.
 func DissolveEntry(attempt, common uint64, d wire.Drops) Entry {
 	return Entry{Kind: Dissolve, Attempt: attempt, Commands: common, Key: Key{Forced: uint64(d.Bound), Commands: d.Writes}}
 }

@@ -17,7 +17,7 @@ const maxReportedMembers = 8
 var omissionReasons = map[wire.Finding]string{
 	wire.Disconnected: "is not connected to the leader",
 	wire.Late:         "lags or did not respond in time",
-	wire.Unsupported:  "runs an earlier release or has no snapshots",
+	wire.Unsupported:  "has no snapshots",
 	wire.Disabled:     "has comparisons turned off",
 	wire.HashFailed:   "failed to write its state (see its log)",
 	wire.Incomparable: "has another hash, but also another release or command type",

@@ -365,7 +365,7 @@ func (l *loop) stateToKeep(events []core.Event) *transfer.FinalState {
 // loses its quorum easily, so the following functions log warnings.
 
 // warnVolatileVoters warns about in-memory members that keep a vote although there are durable voters. Both the leader
-// and the member itself warn, because a v0.2 leader does not.
+// and the member itself warn.
 func (l *loop) warnVolatileVoters(before, after *State) {
 	if len(before.Members) == 0 || !slices.ContainsFunc(after.Members, votesOnDisk) {
 		return

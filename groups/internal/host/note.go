@@ -9,7 +9,7 @@ import (
 //
 //	version:1 flags:1 id:32 name
 //
-// The version is 1. Releases up to v0.2 write no notes.
+// The version is 1. A stored group may have no note.
 
 // Note is the metadata that a store keeps about a group outside its log.
 type Note struct {

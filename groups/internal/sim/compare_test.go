@@ -58,8 +58,8 @@ func TestPlantedDivergence(t *testing.T) {
 	}
 }
 
-// A member of an earlier release is sent no message of a comparison, and is reported as not compared.
-func TestComparisonWithEarlierRelease(t *testing.T) {
+// A member without snapshots is sent no message of a comparison, and is reported as not compared.
+func TestComparisonWithMemberThatCannotHash(t *testing.T) {
 	w := New(1, Network{Delay: time.Millisecond})
 	w.Tune = smallLogs
 	w.Start(0, core.Normal, 1)
@@ -73,7 +73,7 @@ func TestComparisonWithEarlierRelease(t *testing.T) {
 			}
 		case *wire.HashRequest, *wire.Comparison:
 			if to == old {
-				t.Errorf("the earlier release has received a %T", m)
+				t.Errorf("the member has received a %T", m)
 			}
 		}
 		return true

@@ -18,17 +18,11 @@ type twoHistories struct {
 	first, second core.HistoryID
 }
 
-// newTwoHistories bootstraps the histories separately and then connects them. onDisk and released have an element for
-// each history. The members of a released history behave like v0.3.
-func newTwoHistories(t *testing.T, expect int, onDisk, released [2]bool) *twoHistories {
+// newTwoHistories bootstraps the histories separately and then connects them. onDisk has an element for each history.
+func newTwoHistories(t *testing.T, expect int, onDisk [2]bool) *twoHistories {
 	cryptotest.SetGlobalRandom(t, 1)
 	s := emptyFixture(t, 1)
 	s.Program = "1"
-	s.Tune = func(c *core.Config) {
-		if i := int(c.Self[0]) - 1; i < 4 {
-			c.Bugs.MergeAll = released[i/2]
-		}
-	}
 	s.partition(func(i int) int { return i / 2 }, 4)
 	for i := range 4 {
 		if onDisk[i/2] {
@@ -106,19 +100,16 @@ func (h *twoHistories) follower(history int) *Node {
 }
 
 // Durable histories that were bootstrapped separately do not merge until a member orders a merge. This also holds after
-// a restart, and if one history runs v0.3.
+// a restart.
 func TestConflictingHistoriesMergeOnlyByOrder(t *testing.T) {
 	for name, c := range map[string]struct {
-		released [2]bool
-		orders   int // history whose follower orders the merge
+		orders int // history whose follower orders the merge
 	}{
 		"ordered by the winner": {orders: 0},
 		"ordered by the loser":  {orders: 1},
-		"the winner runs v0.3":  {released: [2]bool{true, false}, orders: 1},
-		"the loser runs v0.3":   {released: [2]bool{false, true}, orders: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newTwoHistories(t, 2, [2]bool{true, true}, c.released)
+			x := newTwoHistories(t, 2, [2]bool{true, true})
 			x.stayApart()
 			for i, n := range x.nodes {
 				x.Crash(n, false)
@@ -136,10 +127,10 @@ func TestConflictingHistoriesMergeOnlyByOrder(t *testing.T) {
 	}
 }
 
-// Two conflicting histories do not merge indirectly through a third history that is longer than both. It runs an earlier release,
+// Two conflicting histories do not merge indirectly through a third history that is longer than both. It detects no conflicts,
 // because it would lose otherwise.
 func TestNoMergeThroughThirdHistory(t *testing.T) {
-	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
+	x := newTwoHistories(t, 2, [2]bool{true, true})
 	x.partition(func(i int) int { return i / 4 }, 5)
 	x.Tune = func(c *core.Config) { c.BootstrapAlone, c.Bugs.MergeAll = true, true }
 	third := x.Start(4, core.Normal, 1)
@@ -157,7 +148,7 @@ func TestNoMergeThroughThirdHistory(t *testing.T) {
 // Each side of a conflict upgrades its command type independently. A merge order fails while the other side cannot
 // decode the commands.
 func TestUpgradeDuringConflict(t *testing.T) {
-	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
+	x := newTwoHistories(t, 2, [2]bool{true, true})
 	x.Program = "2"
 	for i, n := range x.nodes[:2] {
 		x.Crash(n, false)
@@ -177,7 +168,7 @@ func TestUpgradeDuringConflict(t *testing.T) {
 
 // A merge order fails while the other leader is unreachable, and has no effect later.
 func TestMergeOrderNeedsBothLeaders(t *testing.T) {
-	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
+	x := newTwoHistories(t, 2, [2]bool{true, true})
 	x.Run(time.Second)
 	x.partition(func(i int) int { return i / 2 }, 4)
 	if result := x.orderMerge(x.nodes[0], x.second); result.Outcome != core.FailedOffline {
@@ -189,7 +180,7 @@ func TestMergeOrderNeedsBothLeaders(t *testing.T) {
 
 // Histories merge automatically if one of them is volatile, or if they expect only one member.
 func TestNoConflict(t *testing.T) {
-	t.Run("one in memory", func(t *testing.T) { newTwoHistories(t, 2, [2]bool{true, false}, [2]bool{}).merged() })
+	t.Run("one in memory", func(t *testing.T) { newTwoHistories(t, 2, [2]bool{true, false}).merged() })
 	t.Run("one member expected", func(t *testing.T) {
 		s := emptyFixture(t, 1)
 		s.partition(func(i int) int { return i }, 2)
@@ -223,7 +214,7 @@ func TestForkIsNoConflict(t *testing.T) {
 // A new member that sees both histories joins the history of its bootstrap peers. Without such peers, it joins neither.
 func TestJoinDuringConflict(t *testing.T) {
 	for _, configured := range [][]id.PeerID{nil, {{3}}} {
-		x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
+		x := newTwoHistories(t, 2, [2]bool{true, true})
 		x.Tune = func(c *core.Config) { c.BootstrapPeers = func() []id.PeerID { return configured } }
 		x.Filter = func(_, _ *Node, m wire.Message) bool { // block joins until the member knows both histories
 			_, joins := m.(*wire.Join)

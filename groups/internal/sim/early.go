@@ -17,12 +17,11 @@ import (
 var (
 	errAnnouncedUnsynced = errors.New("the leader has announced an entry that is not durable")
 	errAnnouncedChange   = errors.New("the leader has announced a configuration change")
-	errAnnouncedToOld    = errors.New("a member of an earlier release has received an announcement")
 	errCommittedUnsynced = errors.New("a follower has committed an entry that only the leader may have stored")
 )
 
-// drawEarlyCommit chooses a node's release and Config.EarlyCommit. A quarter of the seeds has the defaults, half have the
-// option, and the rest mix both with an earlier release, again at each start. It does not use World.Rng, so a seed has the same faults in
+// drawEarlyCommit chooses a node's Config.EarlyCommit. A quarter of the seeds has the defaults, half have the
+// option, and the rest mix both, again at each start. It does not use World.Rng, so a seed has the same faults in
 // each mode.
 func (n *Node) drawEarlyCommit(cfg *core.Config) {
 	switch rand.New(rand.NewPCG(n.w.seed, 0xea71)).IntN(4) {
@@ -30,7 +29,7 @@ func (n *Node) drawEarlyCommit(cfg *core.Config) {
 		cfg.EarlyCommit = true
 	case 3:
 		choice := rand.New(rand.NewPCG(cfg.Seed, cfg.BootNonce)).IntN(5)
-		cfg.EarlyCommit, cfg.Bugs.NoEarlyCommit = choice > 1, choice == 0
+		cfg.EarlyCommit = choice > 1
 	}
 }
 
@@ -89,13 +88,6 @@ func (n *Node) checkSent(m wire.Message) {
 		if e.GetType() != raftpb.EntryNormal {
 			n.violate(errAnnouncedChange, e.GetIndex())
 		}
-	}
-}
-
-// checkReceived checks a message that this node receives.
-func (n *Node) checkReceived(m wire.Message) {
-	if index := announcedIndex(m); index != 0 && n.noEarlyCommit {
-		n.violate(errAnnouncedToOld, index)
 	}
 }
 

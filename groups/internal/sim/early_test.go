@@ -17,7 +17,7 @@ const earlyRTT = 40 * time.Millisecond
 
 // earlySetup describes a group for the tests of early commits. Node 0 leads it.
 type earlySetup struct {
-	// nodes has a letter per node: e has the option, d has the defaults, and o runs an earlier release.
+	// nodes has a letter per node: e has the option, and d has the defaults.
 	nodes  string
 	disks  bool
 	leases bool
@@ -33,7 +33,7 @@ func (s earlySetup) start(t *testing.T) *fixture {
 	}
 	f.Tune = func(c *core.Config) {
 		kind := s.nodes[c.Self[0]-1]
-		c.EarlyCommit, c.Bugs.NoEarlyCommit = kind == 'e', kind == 'o'
+		c.EarlyCommit = kind == 'e'
 	}
 	for i := range s.nodes {
 		if s.disks {
@@ -67,7 +67,7 @@ func (f *fixture) dropRaft(typ raftpb.MessageType, d time.Duration) {
 }
 
 func TestRoundTripsOfFollowerWrite(t *testing.T) {
-	for nodes, want := range map[string]int{"ee": 1, "eee": 1, "eed": 1, "ddd": 2, "ede": 2, "dee": 2, "eeo": 2, "oee": 2, "eeeee": 2} {
+	for nodes, want := range map[string]int{"ee": 1, "eee": 1, "eed": 1, "ddd": 2, "ede": 2, "dee": 2, "eeeee": 2} {
 		for _, s := range []earlySetup{{nodes: nodes}, {nodes: nodes, disks: true}, {nodes: nodes, leases: true}} {
 			f := s.start(t)
 			for range 3 {
@@ -81,7 +81,7 @@ func TestRoundTripsOfFollowerWrite(t *testing.T) {
 
 func TestMessagesOfLeaderWrite(t *testing.T) {
 	for s, want := range map[earlySetup]int{
-		{nodes: "ddd"}: 4, {nodes: "eee"}: 4, {nodes: "ddo"}: 6, {nodes: "ddd", disks: true}: 6, {nodes: "eee", disks: true}: 6,
+		{nodes: "ddd"}: 4, {nodes: "eee"}: 4, {nodes: "ddd", disks: true}: 6, {nodes: "eee", disks: true}: 6,
 	} {
 		f, got := s.start(t), 0
 		f.OnSend = func(_ *Node, m wire.Message) {
@@ -99,7 +99,7 @@ func TestMessagesOfLeaderWrite(t *testing.T) {
 
 // A voter has completed a write, but its acknowledgment is lost, and so is the entry on the way to the other members.
 func TestReadCoversEarlyCommit(t *testing.T) {
-	for _, s := range []earlySetup{{nodes: "eeeo"}, {nodes: "eede", disks: true}, {nodes: "eeee", leases: true}} {
+	for _, s := range []earlySetup{{nodes: "eeed"}, {nodes: "eede", disks: true}, {nodes: "eeee", leases: true}} {
 		f := s.start(t)
 		for _, reader := range f.nodes {
 			f.read(f.nodes[0]) // enables direct rounds

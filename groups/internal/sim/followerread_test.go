@@ -100,22 +100,21 @@ func TestFollowerReadBugsAreCaught(t *testing.T) {
 	}
 }
 
-// A read on one of three voters takes one round trip. Other members, larger quorums and earlier releases need a round as well.
+// A read on one of three voters takes one round trip. Other members and larger quorums need a round as well.
 func TestRoundTripsOfFollowerRead(t *testing.T) {
 	const rtt = 40 * time.Millisecond
 	for name, c := range map[string]struct {
-		nodes, level, want int
-		voter              bool
+		nodes, want int
+		voter       bool
 	}{
-		"three voters":       {3, wire.Level, 1, true},
-		"two voters":         {2, wire.Level, 1, true},
-		"a spare":            {4, wire.Level, 2, false},
-		"five voters":        {5, wire.Level, 2, true},
-		"an earlier release": {3, 4, 2, true},
+		"three voters": {3, 1, true},
+		"two voters":   {2, 1, true},
+		"a spare":      {4, 2, false},
+		"five voters":  {5, 2, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, 1, c.nodes)
-			f.Net.Delay, f.Level = rtt/2, func(*Node) int { return c.level }
+			f.Net.Delay = rtt / 2
 			f.add(f.leader(), time.Second)
 			f.Run(time.Second)
 			for _, m := range f.leader().Status.Members {

@@ -49,7 +49,6 @@ type Node struct {
 	pastHeartbeats []core.HeartbeatState // previous heartbeat states, for Bugs.StaleHeartbeats
 	direct         directRound
 	deferred       map[*bond]func() // heartbeats that the engine receives with the next event
-	noEarlyCommit  bool             // the node runs a release without early commits
 	ticks          int              // ticks since the start
 
 	State        StateMachine
@@ -168,7 +167,7 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	if n.disk != nil {
 		cfg.Saved = n.loadSnapshots()
 	}
-	n.nonce, n.log, n.noEarlyCommit = cfg.BootNonce, log, cfg.Bugs.NoEarlyCommit
+	n.nonce, n.log = cfg.BootNonce, log
 	if n.eng, err = core.New(cfg, log); err != nil {
 		panic(fmt.Sprintf("%v at %v, seed %d: %v", n, w.now, w.seed, err))
 	}
@@ -422,9 +421,6 @@ func (n *Node) post(e core.Envelope) {
 	if b == nil || w.blocked[[2]int{n.Index, to}] || w.Rng.Float64() < w.Net.Loss {
 		return
 	}
-	if w.Level != nil {
-		e.Message = wire.ForLevel(min(w.Level(n), w.Level(w.nodes[to])), e.Message)
-	}
 	bytes := wire.Append(nil, e.Message)
 	arrive := func(at time.Duration) {
 		epoch := b.epoch
@@ -441,7 +437,6 @@ func (n *Node) post(e core.Envelope) {
 			if w.Filter != nil && !w.Filter(n, x, m) {
 				return
 			}
-			x.checkReceived(m)
 			w.addToDigest(bytes, n.Index, to)
 			w.tracef("%v -> %v %v", n, x, describe{m})
 			if x.handleHeartbeat(n, m) {

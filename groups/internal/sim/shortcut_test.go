@@ -54,27 +54,6 @@ func TestNewMemberSkipsLog(t *testing.T) {
 	}
 }
 
-// A member of an earlier release would compact its log up to the additional snapshot.
-func TestNewMemberGetsLogBesideEarlierRelease(t *testing.T) {
-	t.Parallel()
-	s := durableSkipping(t, 60)
-	old := (s.leader().Index + 1) % 3
-	s.Filter = func(from, _ *Node, m wire.Message) bool {
-		if m, ok := m.(*wire.Hello); ok && from.Index == old {
-			m.Condition &^= wire.DefersCompaction
-		}
-		return true
-	}
-	s.Crash(s.Nodes()[old], false)
-	s.Start(old, core.Normal, 3)
-	s.Run(time.Minute)
-	s.Start(3, core.Observer, 3)
-	awaitAgreement(t, s.World, 60)
-	if s.Installed != 0 {
-		t.Errorf("%d snapshots were installed", s.Installed)
-	}
-}
-
 func TestNewMemberGetsLogIfSnapshotsFail(t *testing.T) {
 	t.Parallel()
 	s := durableSkipping(t, 60)

@@ -95,44 +95,36 @@ func awaitAgreement(t *testing.T, w *World, n int) {
 	}
 }
 
-// A new member installs the stored snapshot from before its addition, and restarts from it. The others write a new
-// snapshot only for a member of an earlier release.
+// A new member installs the stored snapshot from before its addition, and restarts from it.
 func TestNewMemberUsesStoredSnapshot(t *testing.T) {
 	t.Parallel()
-	for _, earlierRelease := range []bool{false, true} {
-		s := emptyFixture(t, 1)
-		s.Tune = func(c *core.Config) { smallLogs(c); c.KeepEntries, c.MaxLogEntries = 3, 30 }
-		for i := range 3 {
-			s.Disks[i] = s.newDisk()
-			s.Start(i, core.Normal, 3)
-		}
-		s.within(20*time.Second, "three voters", func() bool { return s.Converged() && s.leader().Status.Voters == 3 })
-		executeCalls(t, s.World, 0, 40)
-		s.Run(time.Minute)
-		listed := false
-		s.Filter = func(_, _ *Node, m wire.Message) bool {
-			switch m := m.(type) {
-			case *wire.Hello:
-				if earlierRelease {
-					m.Condition &^= wire.TakesOlderSnapshots
-				}
-			case *wire.Raft:
-				listed = listed || len(m.Msg.GetSnapshot().GetMetadata().GetConfState().GetLearners()) > 0
-			}
-			return true
-		}
-		s.Disks[3] = s.newDisk()
-		n := s.Start(3, core.Normal, 3)
-		awaitAgreement(t, s.World, 40)
-		if s.Installed != 1 || listed != earlierRelease {
-			t.Errorf("earlier release: %v; %d snapshots were installed; the snapshot lists the member: %v", earlierRelease, s.Installed, listed)
-		}
-		s.Run(time.Second)
-		s.Crash(n, false)
-		s.Start(3, core.Normal, 3)
-		executeCalls(t, s.World, 40, 100) // all members must agree on the next snapshots
-		awaitAgreement(t, s.World, 100)
+	s := emptyFixture(t, 1)
+	s.Tune = func(c *core.Config) { smallLogs(c); c.KeepEntries, c.MaxLogEntries = 3, 30 }
+	for i := range 3 {
+		s.Disks[i] = s.newDisk()
+		s.Start(i, core.Normal, 3)
 	}
+	s.within(20*time.Second, "three voters", func() bool { return s.Converged() && s.leader().Status.Voters == 3 })
+	executeCalls(t, s.World, 0, 40)
+	s.Run(time.Minute)
+	listed := false
+	s.Filter = func(_, _ *Node, m wire.Message) bool {
+		if m, ok := m.(*wire.Raft); ok {
+			listed = listed || len(m.Msg.GetSnapshot().GetMetadata().GetConfState().GetLearners()) > 0
+		}
+		return true
+	}
+	s.Disks[3] = s.newDisk()
+	n := s.Start(3, core.Normal, 3)
+	awaitAgreement(t, s.World, 40)
+	if s.Installed != 1 || listed {
+		t.Errorf("%d snapshots were installed; the snapshot lists the member: %v", s.Installed, listed)
+	}
+	s.Run(time.Second)
+	s.Crash(n, false)
+	s.Start(3, core.Normal, 3)
+	executeCalls(t, s.World, 40, 100) // all members must agree on the next snapshots
+	awaitAgreement(t, s.World, 100)
 }
 
 // Each member that joins after compaction receives a snapshot.

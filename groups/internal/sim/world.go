@@ -70,9 +70,6 @@ type World struct {
 
 	Skews map[int]time.Duration // wall clock offsets by node index
 
-	// Level, if not nil, returns the protocol level of a node. Two nodes exchange messages at the lower of their levels.
-	Level func(*Node) int
-
 	Installed int // number of installed snapshots
 	Diverged  int // number of snapshots that differed from the agreed snapshot
 	Resets    int // number of resets of a non-empty state machine

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -215,33 +214,6 @@ func TestAdvanceTime(t *testing.T) {
 	s.wantOffset(year)
 	if failure := s.advanceTime(s.nodes[1]); !strings.Contains(failure, "cannot be set back") {
 		t.Errorf("with a time that is ahead: %q", failure)
-	}
-}
-
-// Voters of an earlier release send no wall clock. The leader then uses the clocks that it knows, within the same limits.
-func TestTimeWithEarlierRelease(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		earlier []int
-		skews   []time.Duration
-		want    time.Duration
-	}{
-		{[]int{1, 2}, []time.Duration{time.Hour, time.Hour, time.Hour}, time.Hour},
-		{[]int{1, 2}, []time.Duration{3 * day, 3 * day, 3 * day}, 3 * day},
-		{[]int{1}, []time.Duration{3 * day, 0, down}, 0},
-		{[]int{1, 2}, []time.Duration{year, 0, 0}, 0},
-		{[]int{1}, []time.Duration{time.Hour, time.Hour, down}, time.Hour},
-		{[]int{1}, []time.Duration{time.Hour, 0, 0}, 0},
-	} {
-		s := stampedFixture(t, 3)
-		s.Level = func(n *Node) int {
-			if slices.Contains(c.earlier, n.Index) {
-				return 2
-			}
-			return wire.Level
-		}
-		s.restartWith(c.skews...)
-		s.wantOffset(c.want)
 	}
 }
 

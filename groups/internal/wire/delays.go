@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Delays describes how slow the sender of a Hello is. It takes eight bits of the Condition, so that earlier releases can ignore
-// it. Each duration is rounded down to zero or to MinDelay times a power of two, so it rarely changes.
+// Delays describes how slow the sender of a Hello is. It takes eight bits of the Condition.
+// Each duration is rounded down to zero or to MinDelay times a power of two, so it rarely changes.
 type Delays struct {
 	Sync time.Duration // from a write to the log until it is durable
 	Lag  time.Duration // from the commit of an entry until it is applied

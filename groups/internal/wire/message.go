@@ -21,7 +21,7 @@ import (
 )
 
 // HistoryID identifies a history of a group. It consists of 8 random bytes, the two bytes of createdMark, and the time
-// of its creation in milliseconds. Releases up to v0.8 use 16 random bytes. The zero value means no history.
+// of its creation in milliseconds. A stored ID may instead be 16 random bytes. The zero value means no history.
 type HistoryID [16]byte
 
 // IsZero reports whether h is the zero value.
@@ -35,7 +35,7 @@ func (h HistoryID) CreatedAt(wall clock.Time) HistoryID {
 	return h
 }
 
-// Created returns the time that was passed to CreatedAt, or zero if an earlier release has created the history.
+// Created returns the time that was passed to CreatedAt, or zero if the ID has no time.
 func (h HistoryID) Created() clock.Time {
 	v := binary.BigEndian.Uint64(h[8:])
 	if v>>48 != createdMark {
@@ -237,7 +237,7 @@ type Read struct {
 	HistoryID HistoryID
 	ID        uint64
 	// Member and Term state that the sender was in that term after its reads had started, which confirms the leader of the
-	// term. Term is zero if the sender makes no such statement. Both were added in level 5.
+	// term. Term is zero if the sender makes no such statement.
 	Member, Term uint64
 }
 

@@ -8,7 +8,7 @@ import (
 const kindAdvanceTime byte = 70
 
 // AdvanceTime asks the leader to advance the group time to the voters' wall clocks, provided that they agree with To. It
-// was added in level 3, and is sent only to a leader whose hello has [HasWall].
+// is sent to the leader.
 type AdvanceTime struct {
 	HistoryID HistoryID
 	To        clock.Time // the sender's wall clock

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
-// kindForwardTraced is a Forward that carries the span context of some items. It was added in level 2.
+// kindForwardTraced is a Forward that carries the span context of some items.
 const kindForwardTraced byte = 61
 
 // Trace records the progress of a traced call on one member. The caller's member has a Trace for the whole call, and

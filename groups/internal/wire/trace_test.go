@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A peer at level 1 receives a traced Forward without its traces, and a peer at level 2 receives the traces.
+// A Forward carries the traces of its items, and a trace of an unknown item is rejected.
 func TestForwardTraced(t *testing.T) {
 	t.Parallel()
 	plain := Forward{Session: 1, First: 5, Items: []Item{{Count: 1, Payload: []byte("a")}, {Count: 2, Payload: []byte("b")}}}
@@ -18,10 +18,7 @@ func TestForwardTraced(t *testing.T) {
 	traced.Items = []Item{plain.Items[0], {Count: 2, Payload: []byte("b"), Trace: spanTrace}}
 	traced.Traced = true
 	want := Append(nil, &plain)
-	if got := Append(nil, ForLevel(1, &traced)); !bytes.Equal(got, want) {
-		t.Errorf("encoding for level 1 is %x, want %x", got, want)
-	}
-	body := Append(nil, ForLevel(2, &traced))
+	body := Append(nil, &traced)
 	m, err := Decode(body)
 	if err != nil {
 		t.Fatal(err)

@@ -1,11 +1,12 @@
 package wire
 
-// Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
-// have members of several releases. A release that sends no level has level 0.
+// Level is sent in the first ping of a link. This release ignores the level of a peer, but v0.14 omits fields of its messages for
+// a peer with a lower level.
 const Level = 7
 
-// Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
-// bits.
+// Condition is a set of flags that describe the sender of a Hello. Receivers ignore unknown bits.
+//
+// Some flags only announce an ability that every supported release has. They are still sent, because v0.14 checks them.
 type Condition uint64
 
 const (
@@ -16,14 +17,14 @@ const (
 	DetectsConflicts                          // the sender's release sets Protected and understands MergeOrder
 	Protected                                 // the sender's history is on disk and was bootstrapped by a quorum
 	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
-	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
+	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime
 	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
 	DiskFull                                  // the sender's store is below its reserve of free space, or see MemoryFull
-	HasZone                                   // the hello has the field Zone; added in level 4
+	HasZone                                   // the hello has the field Zone
 	ComparesStates                            // the sender can hash its state, and understands the messages in compare.go
 	DetectsRestores                           // the sender's release sets InMemory, and does not merge a restored history with an old one
 	InMemory                                  // no member of the sender's history has a durable log
-	HasBackup                                 // the hello has the field Backup; added in level 4
+	HasBackup                                 // the hello has the field Backup
 	HadBackup                                 // when the sender started, its store had the backup from which its history has started
 	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk
 	Provisional                               // the sender's history was bootstrapped without some seeds or expected members, which have not joined it yet
@@ -38,8 +39,8 @@ const (
 	ClaimsBootstrap                           // the sender is unjoined, and is about to bootstrap a history
 	CommitsEarly                              // the sender understands Stored, Raft.Stored and ReadIndex.Term
 	WantsEarlyCommit                          // the sender allows announcements for forwarded calls and on disk
-	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges; added in level 6
-	CountsDrops                               // the hello has Gone.Dropped, and the sender understands Audit and keeps compacted histories on disk; added in level 7
+	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges
+	CountsDrops                               // the hello has Gone.Dropped, and the sender understands Audit and keeps compacted histories on disk
 	SnapshotsFail                             // the sender's snapshots keep failing
 )
 
@@ -56,41 +57,3 @@ const (
 	PrefersProtected Condition = 1 << (44 + iota) // in the sender's merges, a Protected history wins against an unrelated one that is not
 	Unused                                        // the sender's history is Protected, but has applied no writes yet, so it has no such priority
 )
-
-// ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
-func ForLevel(level int, m Message) Message {
-	if h, ok := m.(*Hello); ok && level < 7 && h.Condition&CountsDrops != 0 {
-		old := *h
-		old.Condition &^= CountsDrops
-		m = &old
-	}
-	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasUptime != 0 {
-		old := *h
-		old.Condition &^= HasUptime
-		m = &old
-	}
-	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&(HasZone|HasBackup) != 0 {
-		old := *h
-		old.Condition &^= HasZone | HasBackup
-		m = &old
-	}
-	if h, ok := m.(*Hello); ok && level < 1 && h.Condition != 0 {
-		old := *h
-		old.Condition = 0
-		return &old
-	}
-	if h, ok := m.(*Hello); ok && level < 3 && h.Condition&HasWall != 0 {
-		old := *h
-		old.Condition &^= HasWall
-		return &old
-	}
-	if f, ok := m.(*Forward); ok && level < 2 && f.Traced {
-		old := *f
-		old.Traced = false
-		return &old
-	}
-	if r, ok := m.(*Read); ok && level < 5 && r.Term != 0 {
-		return &Read{HistoryID: r.HistoryID, ID: r.ID}
-	}
-	return m
-}
