@@ -48,25 +48,21 @@ func (s *callScreen[C]) Observe(call *core.Item) {
 }
 
 // Filter implements core.Screen.
-func (s *callScreen[C]) Filter(call *core.Item) (payload []byte, dropped int) {
+func (s *callScreen[C]) Filter(call *core.Item) []byte {
 	var commands []C
 	if s.payloads.appendCommands(&commands, call) != nil {
-		return call.Payload, 0 // every member skips the call
+		return call.Payload // every member skips the call
 	}
 	changed := false
 	for i := range commands {
-		replaced, write := s.screen.Filter(&commands[i])
-		changed = changed || replaced
-		if replaced && write {
-			dropped++
-		}
+		changed = s.screen.Filter(&commands[i]) || changed
 	}
 	if !changed {
-		return call.Payload, 0
+		return call.Payload
 	}
 	payload, err := encodeCommands(s.payloads.codec, slices.Clone(s.header), commands)
 	if err != nil {
-		return slices.Clone(s.header), len(commands) // a call without its commands is malformed, so every member skips it
+		return slices.Clone(s.header) // a call without its commands is malformed, so every member skips it
 	}
-	return payload, dropped
+	return payload
 }

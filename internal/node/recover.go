@@ -47,8 +47,7 @@ func (n *Node) serveRecover(s transport.Stream) {
 func (n *Node) RecoverOn(ctx context.Context, peer id.PeerID, group id.ID, apply bool) (string, error) {
 	req := &recoverRequest{groupRequest{Group: group}, apply}
 	var plan planBuffer
-	err := n.requestLocal(ctx, peer, protocolRecover, req, &req.Proof, &plan,
-		`cannot recover on request; if it has a store, stop it and run "mosaik store recover"`)
+	err := n.requestLocal(ctx, peer, protocolRecover, req, &req.Proof, &plan)
 	return string(plan), err
 }
 

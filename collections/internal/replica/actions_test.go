@@ -441,7 +441,7 @@ func TestEffectMatchesBehavior(t *testing.T) {
 				t.Errorf("%s has effect %d on the %s collection, want %d", name, got, state, want)
 			}
 		}
-		if _, got := new(Screen).Filter(new(NewCommand(0, b.op, Op{Act: Clear}))); got != (b.write || b.prefix) {
+		if got := new(NewCommand(0, b.op, Op{Act: Clear})).isWrite(false); got != (b.write || b.prefix) {
 			t.Errorf("a write that follows %s counts as a write: %v", name, got)
 		}
 		if got := b.op.Act.ReplacesValue(); got != b.stores {

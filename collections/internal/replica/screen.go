@@ -129,14 +129,13 @@ func (s *Screen) overlap(from, to string) (start, end string, ok bool) {
 }
 
 // Filter implements grouphistory.Screen. A command is atomic, so one operation decides for all.
-func (s *Screen) Filter(c *Command) (replaced, write bool) {
-	write = c.isWrite(s.Lock)
+func (s *Screen) Filter(c *Command) (replaced bool) {
 	for i := range c.Do {
 		op := c.Do[i].plain()
 		missesItem := op.takesItem() || (op.act.has(editsByPosition) && s.unaligned)
 		if missesItem || (s.AfterRecovery && (s.conflicts(&op) || s.changesDefinition(c, &op))) {
 			*c, s.unaligned = droppedCommand, true
-			return true, write
+			return true
 		}
 	}
 	s.unaligned = s.unaligned || c.Since != 0 // a transaction fails in another history
@@ -148,7 +147,7 @@ func (s *Screen) Filter(c *Command) (replaced, write bool) {
 			s.created[strings.Clone(key)] = true
 		}
 	}
-	return false, write
+	return false
 }
 
 // conflicts reports whether an operation of the loser could change what the winner has written or deleted.

@@ -14,8 +14,7 @@ func dropsAfter(s *Screen, winner []Op, loser Op) bool {
 	for _, op := range winner {
 		s.Observe(new(NewCommand(0, op)))
 	}
-	replaced, _ := s.Filter(new(NewCommand(0, loser)))
-	return replaced
+	return s.Filter(new(NewCommand(0, loser)))
 }
 
 func TestScreenAfterRecovery(t *testing.T) {
@@ -98,7 +97,7 @@ func TestScreenKeepsOnlyNewDefinitions(t *testing.T) {
 		{"revoked/token", new(Text("")), false},
 	} {
 		c := Command{If: []Check{{step.key, step.was}}, Do: []Op{{Act: Put, Key: step.key}}}
-		if got, _ := s.Filter(&c); got != step.dropped {
+		if got := s.Filter(&c); got != step.dropped {
 			t.Errorf("step %d: dropped is %v", i, got)
 		}
 	}
@@ -127,7 +126,8 @@ func TestScreenCountsSettings(t *testing.T) {
 	} {
 		s := Screen{Kind: KindLog, AfterRecovery: true}
 		s.Observe(nil)
-		if replaced, write := s.Filter(new(NewCommand(0, op))); !replaced || write != want {
+		write := new(NewCommand(0, op)).isWrite(false)
+		if replaced := s.Filter(new(NewCommand(0, op))); !replaced || write != want {
 			t.Errorf("%+v: replaced is %v, and write is %v", op, replaced, write)
 		}
 	}
@@ -200,7 +200,7 @@ func TestScreenProtectsJobsOfTicks(t *testing.T) {
 // Only a check that the definition itself is missing shows that the loser has created it.
 func TestScreenIgnoresChecksOfOtherDefinitions(t *testing.T) {
 	s := Screen{Kind: KindTable, AfterRecovery: true, Definitions: "collection/"}
-	if replaced, _ := s.Filter(&Command{If: []Check{{Key: "collection/new"}}, Do: []Op{{Act: Put, Key: "collection/old"}}}); !replaced {
+	if replaced := s.Filter(&Command{If: []Check{{Key: "collection/new"}}, Do: []Op{{Act: Put, Key: "collection/old"}}}); !replaced {
 		t.Error("the write is not dropped")
 	}
 }

@@ -21,7 +21,7 @@ type Op string
 const (
 	OpList     Op = "list"     // returns a Listing
 	OpPrepare  Op = "prepare"  // waits until the members have caught up, and connects to the leaders
-	OpHold     Op = "hold"     // holds the groups for at most Limit, or saves their current states if Limit is zero
+	OpHold     Op = "hold"     // holds the groups for at most Limit
 	OpRelease  Op = "release"  // ends the holds, and waits until the states are saved
 	OpDescribe Op = "describe" // returns the Description of a saved state
 	OpPart     Op = "part"     // writes the part with Key

@@ -124,7 +124,7 @@ func (r *Replica) onRead(from id.PeerID, m *wire.Read) {
 		r.reads.Enqueue(from, m.ID)
 	case !r.early.ahead():
 		r.send(from, &wire.ReadIndex{HistoryID: r.historyID, ID: m.ID, Index: r.commitIndex})
-	case r.peers[from].commitsEarly(): // the sender holds the response, which saves a round trip
+	case r.peers[from].introduced(): // the sender holds the response, which saves a round trip
 		r.send(from, &wire.ReadIndex{HistoryID: r.historyID, ID: m.ID, Index: r.reads.Announced, Term: r.term})
 	default:
 		r.reads.Hold(from, m.ID, r.reads.Announced)

@@ -36,12 +36,12 @@ func (s *recordingScreen) Observe(call *Item) {
 	}
 }
 
-func (s *recordingScreen) Filter(call *Item) (payload []byte, dropped int) {
+func (s *recordingScreen) Filter(call *Item) []byte {
 	s.record = append(s.record, "filter:"+string(call.Payload))
 	if strings.HasPrefix(string(call.Payload), "drop") {
-		return []byte("failed"), 1
+		return []byte("failed")
 	}
-	return call.Payload, 0
+	return call.Payload
 }
 
 // screenLab is the only member of a service on disk, which absorbs the history of a node that ran alone.

@@ -162,7 +162,7 @@ func (x *captureSession) prepare(ctx context.Context, req *capture.Request) []ca
 			x.addLeader(peer, req.Groups[i], i)
 		}
 	}
-	x.askLeaders(ctx, req, leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
+	x.askLeaders(ctx, req, leaderTimeout, results)
 	return results
 }
 
@@ -223,9 +223,9 @@ func (x *captureSession) latency() (highest time.Duration) {
 	return highest
 }
 
-// askLeaders sends a request to all leaders in parallel, each with its own groups. It then calls each with every result
-// and the position of its group in the request. Round trips are added to the timeout.
-func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, timeout time.Duration, each func(*leaderSession, int, capture.Result)) {
+// askLeaders sends a request to all leaders in parallel, each with its own groups. It stores each result in out,
+// at the position of its group in the request. Round trips are added to the timeout.
+func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, timeout time.Duration, out []capture.Result) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout+timeouts.GroupChange.For(x.latency()), errors.New("the leader does not respond"))
 	defer cancel()
 	results := make([][]capture.Result, len(x.leaders))
@@ -243,7 +243,7 @@ func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, t
 	for i, l := range x.leaders {
 		for k, position := range l.positions {
 			if position < len(req.Groups) {
-				each(l, position, results[i][k])
+				out[position] = results[i][k]
 			}
 		}
 	}
@@ -268,7 +268,7 @@ func (l *leaderSession) connect(ctx context.Context, s *Service) error {
 func (x *captureSession) hold(ctx context.Context, req *capture.Request) []capture.Result {
 	results := make([]capture.Result, len(req.Groups))
 	req.Limit += timeouts.BackupHold.For(x.latency())
-	x.askLeaders(ctx, req, req.Limit+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
+	x.askLeaders(ctx, req, req.Limit+leaderTimeout, results)
 	for i, group := range req.Groups {
 		g, err := x.svc.groupByID(group)
 		switch r := &results[i]; {
@@ -288,7 +288,7 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 func (x *captureSession) release(ctx context.Context, req *capture.Request) []capture.Result {
 	results := make([]capture.Result, len(req.Groups))
 	open := x.svc.allGroups() // before the holds end, because a run-time collection can be deleted afterwards
-	x.askLeaders(ctx, req, confirmTimeout+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
+	x.askLeaders(ctx, req, confirmTimeout+leaderTimeout, results)
 	if hasProblem(results) {
 		return results
 	}
@@ -343,5 +343,5 @@ func (x *captureSession) record(ctx context.Context, req *capture.Request) {
 			}
 		}
 	}
-	x.askLeaders(ctx, req, leaderTimeout, func(*leaderSession, int, capture.Result) {}) // best effort
+	x.askLeaders(ctx, req, leaderTimeout, make([]capture.Result, len(req.Groups))) // best effort
 }

@@ -27,7 +27,7 @@ var (
 // mark asks the applier for a view of the state after exactly one command, and holds that state for a backup.
 type mark struct {
 	group        *Group
-	history      string // short name of the history; empty selects the current state
+	history      string // short name of the history
 	index        core.Index
 	done         chan struct{} // closed when the applier has set the result
 	ended        chan struct{} // closed when the mark is discarded
@@ -89,7 +89,7 @@ func (a *applier) reachMarks(applied core.Index) {
 			return true
 		case m.index > applied:
 			return false
-		case m.history != "" && (m.index < applied || !a.inHistory(m.history)): // the state is not the one that the mark names
+		case m.index < applied || !a.inHistory(m.history): // the state is not the one that the mark names
 			m.err = errMarkMissed
 		default:
 			m.takeViewLocked()

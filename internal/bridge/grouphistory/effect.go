@@ -41,8 +41,7 @@ type Screen[C any] interface {
 	Unalign()
 
 	// Filter replaces a command of the losing history with one that has EffectFailed, unless it may follow the observed commands.
-	// write reports whether the original was a user's write.
-	Filter(c *C) (replaced, write bool)
+	Filter(c *C) (replaced bool)
 }
 
 // Collection is implemented by the state machines of collections.
