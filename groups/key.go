@@ -154,7 +154,7 @@ func KeyFrom(secret string) Key {
 	}
 	k := keyFrom(clean)
 	if clean != secret {
-		k = k.FormerlyUnnormalized(keyFrom(secret)) // the key that earlier releases derived
+		k = k.FormerlyUnnormalized(keyFrom(secret)) // a store may have the group under the unnormalized key
 	}
 	return k
 }
@@ -194,7 +194,7 @@ func (k Key) Derive(label string) Key {
 	derived := k.derive(clean)
 	for _, before := range append([]Key{k}, k.Former()...) {
 		derived = derived.Formerly(before.derive(clean))
-		derived = derived.Formerly(before.derive(label)) // earlier releases did not normalize the label
+		derived = derived.Formerly(before.derive(label)) // a store may have the group under the unnormalized label
 	}
 	return derived.FormerlyUnnormalized(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
 }

@@ -47,7 +47,7 @@ type recoveryRun struct {
 	vetoEnd       time.Duration // merges are postponed until then, as in a collection that is created at run time
 }
 
-// runRecoveries runs one seed of TestOrchestratorWithRecoveries. With undo, all nodes run v0.11.
+// runRecoveries runs one seed of TestOrchestratorWithRecoveries. With undo, all nodes have Bugs.UndoRecoveries.
 func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 	r := &recoveryRun{splitRun: newSplitRun(t, seed, nil)}
 	w := r.w
@@ -372,7 +372,7 @@ func TestOrchestratorWithRecoveries(t *testing.T) {
 	t.Logf("%d seeds: %d recoveries of the wrong side, %d second recoveries", *seeds, wrong, twice)
 }
 
-// TestUndoneRecoveriesAreCaught checks that the scenario rejects the rule of v0.11.
+// TestUndoneRecoveriesAreCaught checks that the scenario rejects Bugs.UndoRecoveries.
 func TestUndoneRecoveriesAreCaught(t *testing.T) {
 	injectsBugs(t)
 	for seed := uint64(1); seed <= 20; seed++ {

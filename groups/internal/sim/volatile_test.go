@@ -67,7 +67,7 @@ func TestWorkersDoNotVote(t *testing.T) {
 	}
 }
 
-// A v0.2 leader promotes volatile members. A newer leader demotes them, and so does the same node after its upgrade.
+// A leader with Bugs.AllVote promotes volatile members. A correct leader demotes them, and so does the same node after its upgrade.
 func TestWorkersLoseTheirVotes(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(14); seed++ {
