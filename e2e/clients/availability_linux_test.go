@@ -28,10 +28,6 @@ import (
 func scriptedEvents(t *testing.T, offline *atomic.Bool, responses ...string) string {
 	var count atomic.Int32
 	return serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/api/about" {
-			io.WriteString(w, `{"features":["replicated-idempotency"]}`)
-			return
-		}
 		w.Header().Set("Mosaik-Heartbeat", "100ms")
 		for step := range strings.SplitSeq(responses[min(int(count.Add(1)), len(responses))-1], ", ") {
 			switch kind, key, _ := strings.Cut(step, " "); {
@@ -73,9 +69,6 @@ func TestAvailabilityEvents(t *testing.T) {
 		{"online on the same connection", "follow",
 			[]string{outage + ", put a, online, put b, stay"},
 			"ready, offline, put a, online, put b"},
-		{"earlier release", "follow",
-			[]string{"reset, ready, offline, wait, online, put a, stay"},
-			"ready, offline, put a, online"},
 		{"subscription at the end of an election", "follow",
 			[]string{start + ", online, put a, stay"},
 			"ready, put a"},
@@ -118,12 +111,10 @@ func TestUncertainWriteAtFullServer(t *testing.T) {
 			gateway := testnet.Loopback(t, 1).Node(0)
 			counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](gateway, "counts"))
 			servers := map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway), "full": full}
-			if pinned {
-				servers["a"], servers["b"] = earlierRelease(servers["a"]), earlierRelease(servers["b"])
-			}
 			_, err := counts.Put(t.Context(), "first", 0) // A hedged attempt would consume a step, so wait for the bootstrap.
 			check(t, err)
-			script := proctest.Start(t, c.command(t, serve(t, &balancer{servers: servers, attempts: make(map[string]int)}), "retry", keys...))
+			b := &balancer{servers: servers, attempts: make(map[string]int)}
+			script := proctest.Start(t, c.command(t, serve(t, b.handler(pinned)), "retry", keys...))
 			for i, key := range keys {
 				outcome := script.Next()
 				check(t, counts.Strong(t.Context()))

@@ -37,13 +37,6 @@ func TestUnknownOptionsAreLogged(t *testing.T) {
 	proctest.Start(t, node.command(t, serve(t, queueAndLogHandler(t)), "faults", "unknown_options")).Finish()
 }
 
-// The write of a batch covers all its items, even if the handler has reordered them.
-func TestReorderedBatchIsWrittenOnce(t *testing.T) {
-	eachClient(t, func(t *testing.T, c client) {
-		proctest.Start(t, c.command(t, serve(t, queueAndLogHandler(t)), "faults", "reordered_batch")).Finish()
-	})
-}
-
 // A pool that stops after a failover withdraws its poll at the server that has the poll. Another server would not know
 // about a claim that is not committed yet.
 func TestPollIsWithdrawnAtItsServer(t *testing.T) {
@@ -108,8 +101,8 @@ func TestLoopsSurviveOutage(t *testing.T) {
 	const outage = 2 * time.Second
 	eachClient(t, func(t *testing.T, c client) {
 		for name, body := range map[string]string{
-			"v0.4":  `{"code":"not_found","message":"no node has a log \"orders\": there are no logs","effect":"none"}`,
-			"proxy": "404 page not found",
+			"server": `{"code":"not_found","message":"no node has a log \"orders\": there are no logs","effect":"none"}`,
+			"proxy":  "404 page not found",
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()

@@ -61,32 +61,6 @@ func TestWorkerReportsFailures(t *testing.T) {
 	})
 }
 
-// With an earlier release, a worker releases a failed job if the queue is not managed, or if the server lacks the routes
-// fail and snooze.
-func TestWorkerFallsBackToRelease(t *testing.T) {
-	eachClient(t, func(t *testing.T, c client) {
-		for name, actions := range map[string][]string{"plain queue": {"fail"}, "missing routes": {"fail", "permanent"}} {
-			t.Run(name, func(t *testing.T) {
-				f := newLeaseFixture(t)
-				url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if action := path.Base(r.URL.Path); name == "missing routes" && (action == "fail" || action == "snooze") {
-						r.URL.Path += "-unknown"
-					}
-					earlierRelease(f.handler).ServeHTTP(w, r)
-				}))
-				script := proctest.Start(t, c.command(t, url, "jobs", "3600"))
-				for _, action := range append(actions, "snooze") {
-					script.Expect(`^first \d plain`)
-					script.Send(action)
-				}
-				if j := f.awaitJob(collections.JobDelayed); time.Until(j.Until) < 50*time.Minute || f.jobs.Status().Jobs.Managed {
-					t.Errorf("got %+v in a queue with %+v", j, f.jobs.Status().Jobs)
-				}
-			})
-		}
-	})
-}
-
 // A worker keeps renewing the claim of a replaced job, and releases it when it has stopped.
 func TestReplacementStartsAfterWorkerStops(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {

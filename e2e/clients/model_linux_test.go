@@ -255,7 +255,7 @@ func runModel(t *testing.T, s *store, c client, dir string, plan modelPlan) {
 			// the script's event loop, and the time for which the host does not run this test.
 			start := time.Now()
 			if quorum {
-				request(t, http.MethodPut, s.nodes[rand.IntN(3)].url+"/api/maps/data/control?timeout=30s", token, "1")
+				request(t, http.MethodPut, s.nodes[rand.IntN(3)].url+"/api/maps/data?key=control&timeout=30s", token, "1")
 			} else {
 				request(t, http.MethodGet, survivor.url+"/api/about", token, "")
 			}

@@ -76,7 +76,7 @@ func fillDisk(t *testing.T, dir string, n *process) {
 	f := must[*os.File](t)(os.Create(filepath.Join(dir, "filler")))
 	check(t, syscall.Fallocate(int(f.Fd()), 0, 0, int64(stat.Bavail)*int64(stat.Bsize)-40<<20))
 	for deadline := time.Now().Add(proctest.Timeout); ; time.Sleep(50 * time.Millisecond) {
-		status, text := request(t, http.MethodPost, n.url+"/api/maps/m/probe/add", token, "1")
+		status, text := request(t, http.MethodPost, n.url+"/api/maps/m/add?key=probe", token, "1")
 		if status == http.StatusInsufficientStorage {
 			return
 		}
@@ -110,7 +110,7 @@ func TestFollowReportsOutages(t *testing.T) {
 	s := newStore(t, 3, "--map m")
 	put := func(n *process, key string) {
 		t.Helper()
-		if status, text := request(t, http.MethodPut, n.url+"/api/maps/m/"+key+"?timeout=30s", token, "1"); status != http.StatusOK {
+		if status, text := request(t, http.MethodPut, n.url+"/api/maps/m?key="+key+"&timeout=30s", token, "1"); status != http.StatusOK {
 			t.Fatalf("put %s: %d %s", key, status, text)
 		}
 	}
@@ -192,7 +192,7 @@ func TestSlowSubscriberCatchesUp(t *testing.T) {
 	s := newStore(t, 3, "--map m")
 	put := func(key string) {
 		t.Helper()
-		if status, text := request(t, http.MethodPut, s.nodes[0].url+"/api/maps/m/"+key, token, "1"); status != http.StatusOK {
+		if status, text := request(t, http.MethodPut, s.nodes[0].url+"/api/maps/m?key="+key, token, "1"); status != http.StatusOK {
 			t.Fatalf("put %s: %d %s", key, status, text)
 		}
 	}

@@ -23,11 +23,10 @@ import (
 //
 //	a, b    that server responds
 //	a!, b!  that server handles the request, and the response is lost
-//	busy    429 with the effect "none", which a v0.3 server sends before it checks Mosaik-Server
+//	busy    429 with the effect "none"
 //	denied  403 with the effect "none"
 //	502, 504  server a handles the request, and a proxy responds with that status
 //	a?      server a handles the request, and never responds
-//	old     a v0.3 server responds
 type balancer struct {
 	servers  map[string]http.Handler
 	mu       sync.Mutex
@@ -65,30 +64,21 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// earlierRelease makes a handler behave like v0.3 in everything that the clients depend on.
-func earlierRelease(h http.Handler) http.Handler {
+// handler returns the balancer. If pinned is set, server a rejects replicated keys without using a step, so that clients must
+// pin their writes.
+func (b *balancer) handler(pinned bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/api/about" {
-			about := httptest.NewRecorder()
-			h.ServeHTTP(about, r)
-			maps.Copy(w.Header(), about.Header())
-			io.WriteString(w, strings.Replace(about.Body.String(), `"features"`, `"unknown!"`, 1))
-			return
+		if pinned && r.Header.Get("Mosaik-Idempotency") != "" {
+			r.URL.Path, r.URL.RawQuery = "/api/functions/f", "" // No collection records the key of a call.
 		}
-		for _, name := range []string{"Mosaik-Heartbeat", "Mosaik-Idempotency", "Mosaik-Values"} {
-			r.Header.Del(name)
-		}
-		if r.Header.Get("Mosaik-Server") == "any" {
-			r.Header.Set("Mosaik-Server", "another")
-		}
-		h.ServeHTTP(w, r)
+		b.ServeHTTP(w, r)
 	})
 }
 
 // A write is applied at most once, and its error has the effect "none" only if it was not applied.
 func TestWriteAppliedAtMostOnce(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for backoffs")
-	// The outcomes are the sum or the error's effect, with replicated keys and with an earlier release. An empty outcome
+	// The outcomes are the sum or the error's effect, with replicated keys and with pinned ones. An empty outcome
 	// skips the case. Only the outcome "none" leaves the counter at 0.
 	cases := map[string]struct{ replicated, pinned string }{
 		"a! a":        {"1", "1"},
@@ -110,27 +100,22 @@ func TestWriteAppliedAtMostOnce(t *testing.T) {
 		"a? b":        {"1", ""},
 		"a? a? a? b":  {"1", ""},
 		"a? denied":   {"unknown", ""},
-		"old":         {"1", ""}, // a rolling upgrade
-		"a! old b":    {"1", ""},
-		"a! old":      {"unknown", ""},
 	}
 	eachClient(t, func(t *testing.T, c client) {
 		for _, pinned := range []bool{false, true} {
 			gateway := testnet.Loopback(t, 1).Node(0)
 			counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](gateway, "counts"))
-			servers := map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway), "old": earlierRelease(web.Handler(gateway))}
+			servers := map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway)}
 			want := make(map[string]string)
 			for key, outcomes := range cases {
 				want[key] = map[bool]string{false: outcomes.replicated, true: outcomes.pinned}[pinned]
 			}
 			maps.DeleteFunc(want, func(_, outcome string) bool { return outcome == "" })
-			if pinned {
-				servers["a"], servers["b"] = earlierRelease(servers["a"]), earlierRelease(servers["b"])
-			}
 			_, err := counts.Put(t.Context(), "first", 0) // A hedged attempt would consume a step, so wait for the bootstrap.
 			check(t, err)
 			keys := slices.Sorted(maps.Keys(want))
-			script := proctest.Start(t, c.command(t, serve(t, &balancer{servers: servers, attempts: make(map[string]int)}), "retry", keys...))
+			b := &balancer{servers: servers, attempts: make(map[string]int)}
+			script := proctest.Start(t, c.command(t, serve(t, b.handler(pinned)), "retry", keys...))
 			for _, key := range keys {
 				outcome := script.Next()
 				check(t, counts.Strong(t.Context()))

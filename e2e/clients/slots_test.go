@@ -34,8 +34,8 @@ func TestOutcomesDoNotAccumulate(t *testing.T) {
 	})
 }
 
-// A write with a slot is applied once if it reaches a server of v0.9 that the other servers have not seen.
-func TestSlotAtEarlierRelease(t *testing.T) {
+// A write with a slot is applied once if one server rejects the slot without knowing its outcome.
+func TestRejectedSlot(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for backoffs")
 	eachClient(t, func(t *testing.T, c client) {
 		gateway := testnet.Loopback(t, 1).Node(0)
@@ -43,23 +43,23 @@ func TestSlotAtEarlierRelease(t *testing.T) {
 		_, err := counts.Put(t.Context(), "first", 0) // A hedged attempt would consume a step, so wait for the bootstrap.
 		check(t, err)
 		current := web.Handler(gateway)
-		earlier := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rejecting := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Mosaik-Idempotency") != "slot" {
 				current.ServeHTTP(w, r)
 				return
 			}
-			w.WriteHeader(http.StatusBadRequest)
-			io.WriteString(w, `{"code":"invalid_argument","message":"must be replicated","effect":"none","field":"Mosaik-Idempotency"}`)
+			w.WriteHeader(http.StatusConflict)
+			io.WriteString(w, `{"code":"aborted","message":"the slot was reused","effect":"unknown","field":"Mosaik-Idempotency"}`)
 		})
-		b := &balancer{servers: map[string]http.Handler{"a": current, "b": earlier}, attempts: make(map[string]int)}
+		b := &balancer{servers: map[string]http.Handler{"a": current, "b": rejecting}, attempts: make(map[string]int)}
 		resumed := make(chan struct{})
 		b.servers["paused"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			chans.Wait(t.Context(), resumed)
-			earlier(w, r)
+			rejecting(w, r)
 		})
 		b.servers["resume"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			close(resumed)
-			earlier(w, r)
+			rejecting(w, r)
 		})
 		keys := []string{"b", "b! a", "a! b a", "a! b", "paused b resume b", "a? b a"}
 		script := proctest.Start(t, c.command(t, serve(t, b), "retry", keys...))

@@ -21,7 +21,7 @@ import (
 // An equal write with one step is a repetition, which the server counts. It also succeeds if the server cannot count it.
 func TestEqualStepIsRepetition(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
-		for server, want := range map[string]float64{"current": 1, "earlier": 0} {
+		for server, want := range map[string]float64{"counting": 1, "rejecting": 0} {
 			t.Run(server, func(t *testing.T) {
 				t.Parallel()
 				reg := prometheus.NewRegistry()
@@ -30,7 +30,7 @@ func TestEqualStepIsRepetition(t *testing.T) {
 				must[*collections.Map[string, int]](t)(collections.NewMap[string, int](net, "sums", one))
 				h := web.Handler(net)
 				url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if server == "earlier" && r.URL.Query().Has("repeated") {
+					if server == "rejecting" && r.URL.Query().Has("repeated") {
 						w.Header().Set("Content-Type", "application/json")
 						w.WriteHeader(http.StatusBadRequest)
 						io.WriteString(w, `{"code":"invalid_argument","message":"unknown parameter","field":"repeated","effect":"none"}`)
@@ -52,25 +52,6 @@ func TestEqualStepIsRepetition(t *testing.T) {
 				}
 			})
 		}
-	})
-}
-
-// A step that waits for its format snoozes the job, also in a child process.
-func TestPendingFormatUsesNoAttempt(t *testing.T) {
-	eachClient(t, func(t *testing.T, c client) {
-		net := testnet.Loopback(t, 1).Node(0)
-		must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net, "work", collections.ExpectMembers(1)))
-		h := web.Handler(net)
-		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !r.URL.Query().Has("step") {
-				h.ServeHTTP(w, r)
-				return
-			}
-			w.Header().Set("Content-Type", "application/json")
-			w.WriteHeader(http.StatusBadRequest) // After the actual status, 503, the client would retry until its timeout.
-			io.WriteString(w, `{"code":"failed_precondition","message":"a member cannot be reached","effect":"none","format_pending":true}`)
-		}))
-		proctest.Start(t, c.command(t, url, "steps", "pending")).Finish()
 	})
 }
 

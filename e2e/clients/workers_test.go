@@ -52,7 +52,7 @@ func TestWorkerBatches(t *testing.T) {
 						case fault == "rollback" && n == 5:
 							panic(http.ErrAbortHandler)
 						case fault == "no route", fault == "roll-out" && n > 5 && n < 9, fault == "rollback" && n > 5:
-							r.URL.Path += "es" // A server of an earlier release does not know the route.
+							r.URL.Path += "es" // The server rejects the batch.
 						case fault == "trim" && n == 3:
 							if err := log.Trim(r.Context(), collections.AtOffset(701)); err != nil {
 								t.Error(err)
@@ -109,7 +109,7 @@ func TestBatchOutlastsSlowFailover(t *testing.T) {
 				panic(http.ErrAbortHandler)
 			case !rejected:
 				rejected = true
-				r.URL.Path += "es" // A server of an earlier release does not know the route.
+				r.URL.Path += "es" // The server rejects the batch.
 			default:
 				repeated = true // After giving up, a pool sends no batch for a minute.
 			}

@@ -147,7 +147,6 @@ function logFailure(subject, error) {
 function examinable(error) {
   try {
     isPermanent(error);
-    isFormatPending(error);
     return error;
   } catch {
     return withoutStack(new Error(errorMessage(error) || "the handler threw a value that cannot be examined"));
@@ -188,7 +187,7 @@ const isMissing = (e) => e instanceof MosaikError && e.status === 404 && e.field
 
 /**
  * Report whether a 404 may be caused by an outage: the server sees no node with the collection, or a proxy has no
- * server. Earlier releases distinguish the first case from a deleted collection only in the message.
+ * server. Only the message distinguishes the first case from a deleted collection.
  * @param {MosaikError} e
  */
 const mayBeOutage = (e) => e.status === 404 && (!e._body.code || e.message.startsWith("no node has "));
@@ -204,9 +203,6 @@ const isPermanent = (e) =>
   e instanceof PermanentError ||
   (e instanceof StepReusedError && e._body.permanent === true) ||
   [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
-
-/** Report whether a handler's exception comes from a step that waits for an unreachable member. @param {any} e */
-const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pending === true);
 
 /** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
@@ -261,9 +257,6 @@ function encoded(value, exponents = true) {
   }).slice(1, -1);
   return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+(?:e0)?)"`, "g"), "$1") : text;
 }
-
-/** Remove the exponents that encoded has added. Earlier releases reject them for integer types. @param {string} text */
-const withoutExponents = (text) => text.replace(scalarPattern, (part) => part.replace(/^(-?\d+)e0$/, "$1"));
 
 /** Return a key, a priority or an amount in the form in which a whole number is an exact integer. @param {any} value */
 const exactInteger = (value) => (isLargeWhole(value) ? BigInt(String(value)) : value);
@@ -872,13 +865,13 @@ class WriteKey {
   }
 
   /**
-   * Choose the key unless it is already chosen. It names a slot of the scope unless that is empty.
+   * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
    * @param {string} scope
    */
   async assign(scope) {
     if (this.text) return;
     this.text = await randomKey();
-    if (!scope || !this.#mayUseSlot) return;
+    if (!this.#mayUseSlot) return;
     this.#slot = await takeSlot(scope);
     this.#slot.sequence++;
     this.text = `mosaik-slot.${this.#slot.name}.${this.#slot.sequence}.${this.text.slice(0, 16)}`;
@@ -1158,7 +1151,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
  * @property {number} [downloadTimeout] replaces a shorter timeout once a large response is arriving
  * @property {number} [hedgeAfter] the minimum hedge delay
- * @property {Record<string, any>} [optional] parameters that earlier releases reject
+ * @property {Record<string, any>} [optional] parameters that are dropped if a server rejects them
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
@@ -1182,7 +1175,6 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
  * @property {string[]} optional the optional parameters that it has
- * @property {string | undefined} body
  * @property {string} token
  * @property {boolean} first
  * @property {number} uploadUntil until when a slow upload can explain its silence
@@ -1211,6 +1203,7 @@ class Attempts {
   #body;
   #size; // of the body
   #key;
+  /** @type {Record<string, any>} */
   #optional;
   #heartbeat;
   #isPoll;
@@ -1263,10 +1256,8 @@ class Attempts {
     this.#body = request.json ?? ("body" in request ? encoded(request.body) : undefined);
     this.#size = this.#body?.length ?? 0;
     queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
-    /** @type {Record<string, any>} */
-    const optional = cluster.legacy ? {} : { ...request.optional };
-    this.#optional = optional;
-    this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
+    this.#optional = { ...request.optional };
+    this.#heartbeat = request.heartbeat || this.#pinned;
     this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
     this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
     const movable = this.#write && !this.#pinned && this.#delivery !== "once"; // Others need a live server.
@@ -1448,7 +1439,6 @@ class Attempts {
       started,
       pin,
       optional: Object.keys(this.#optional),
-      body: this.#body,
       token: this.#cluster.token.value,
       first: this.#count === 1,
       uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
@@ -1529,11 +1519,11 @@ class Attempts {
     if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(this.#interval);
     if (this.#body !== undefined) {
       headers["Content-Type"] = "application/json";
-      if (!this.#cluster.legacy) headers["Mosaik-Values"] = "json";
+      headers["Mosaik-Values"] = "json";
     }
     const where = this.#key.inSlot ? "slot" : "replicated";
     if (this.#key.text) headers["Idempotency-Key"] = this.#key.text;
-    // If the server is not known yet, its rejection identifies it. An earlier release rejects "any" as another server.
+    // If the server is not known yet, its rejection identifies it.
     if (this.#pinned) headers["Mosaik-Server"] = this.#pin || "unknown";
     else if (this.#key.text) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": where });
     return headers;
@@ -1583,7 +1573,7 @@ class Attempts {
       http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
-        body: attempt.body,
+        body: this.#body,
         signal: controller.signal,
         onHandshake: () => this.#postponeHedge(attempt),
       });
@@ -1669,17 +1659,13 @@ class Attempts {
    * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
    * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
    */
-  #failed({ server, pin, optional, body, token }, responder, error, recorded) {
+  #failed({ server, pin, optional, token }, responder, error, recorded) {
     if (this.#key.inSlot && error.field === "Mosaik-Idempotency") return this.#slotRejected(server, error, recorded);
-    if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
+    if (this.#pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return this.#misdirected(server, responder, error);
     }
-    const rejected = error.status === 400 && error.effect === "none" && !recorded;
-    const plainBody = rejected && body ? withoutExponents(body) : body;
-    if ((error.status === 400 && optional.includes(error.field)) || plainBody !== body) {
-      // An earlier release may accept the request in its earlier form.
-      if (optional.includes(error.field)) delete this.#optional[error.field];
-      else this.#body = plainBody;
+    if (error.status === 400 && optional.includes(error.field)) {
+      delete this.#optional[error.field];
       this.#index = this.#cluster.servers.indexOf(server);
       this.#nextAt = performance.now();
       return;
@@ -1735,8 +1721,6 @@ class Attempts {
    * @param {Server} server @param {MosaikError} error @param {boolean} [spent] no attempt with the slot can take effect
    */
   #slotRejected(server, error, spent) {
-    const earlierRelease = error.status === 400;
-    if (earlierRelease) Object.assign(this.#cluster, { slots: false, probeAt: performance.now() + 60_000 });
     this.#slotRejections++; // A load balancer may have hidden an attempt, so one rejection proves nothing.
     const exhausted = this.#slotRejections >= maxSlotRejections;
     if (!spent) this.#key.discardSlot();
@@ -1765,14 +1749,8 @@ class Attempts {
    */
   #misdirected(server, responder, error) {
     this.#rejections++;
-    if (!this.#pinned) {
-      Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
-      this.#mustPin = !this.#mayBeApplied();
-      this.#cluster.prefer(server);
-    } else if (this.#rejections > 1 && !this.#uncertain) {
-      server.balanced = true; // A restart explains only one rejection.
-    }
-    if (this.#mustPin || this.#rejections >= maxRejections) return this.#finish(error);
+    if (this.#rejections > 1 && !this.#uncertain) server.balanced = true; // A restart explains only one rejection.
+    if (this.#rejections >= maxRejections) return this.#finish(error);
     // Behind a load balancer, switching on every rejection could chase the rotation forever.
     if (this.#canRepin() && (!server.balanced || !this.#pin || this.#rejections % 5 === 0)) this.#pin = responder;
     // If no time is left for another attempt, the reason of the previous server explains the failure.
@@ -1964,12 +1942,10 @@ async function* latestEvents(first, rest, parse, connection, signal) {
 // Event streams: subscriptions that resume at any server, and the responses of streaming functions.
 
 
-const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
 const maxReconnects = 20; // to reach a certain server through a load balancer
 const maxFailover = 1500; // without a connection, after which a subscription is offline, unless the link is slow
 const minReconnectTime = 100;
 const maxElection = 500; // how long an "offline" from a server is held back, because "online" may follow
-const catchUpTime = 1000; // of waiting for events, after which a connection to an earlier release counts as current
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -2101,12 +2077,11 @@ async function* resumableEvents(transport, path, query, signal, outages) {
       continue;
     }
     const { server, controller } = response.attempt;
-    const heartbeats = response.http.header("mosaik-heartbeat") !== "";
-    const silence = heartbeats ? maxSilence + cluster.link.allowance() : legacySilence;
+    const silence = maxSilence + cluster.link.allowance();
     const connected = performance.now();
     let reason = `${server.url} closed the connection`;
     try {
-      if (heartbeats) yield { kind: "connected" };
+      yield { kind: "connected" };
       const events = readEvents(response, silence, signal, outages !== undefined);
       for await (const fields of events) {
         const event = parse(fields);
@@ -2122,7 +2097,7 @@ async function* resumableEvents(transport, path, query, signal, outages) {
     if (signal?.aborted) return;
     const allowance = cluster.link.allowance();
     // After an end, a timeout would lose the items that only the previous server has.
-    if (heartbeats) outages?.lost(ended ? maxSilence + allowance : Math.max(maxFailover, allowance));
+    outages?.lost(ended ? maxSilence + allowance : Math.max(maxFailover, allowance));
     if (cluster.servers[cluster.current] === server) {
       cluster.current = (cluster.current + 1) % cluster.servers.length;
       cluster.respondedAt = -Infinity;
@@ -2144,10 +2119,6 @@ class Availability {
   #loading = new Set();
   /** @type {Map<string, {due: number, why?: string}>} by collection, the "offline" that is held back */
   #held = new Map();
-  #hasHeartbeats = false; // items arrive regularly, so an event can be held back
-  #isExact = false; // the server reports when the subscriber has caught up; earlier releases do not
-  #waited = 0; // for the events of the current catch-up; excludes the time spent in the caller
-  #waitingSince = 0;
 
   /** @param {string[]} of @param {boolean} changes @param {boolean} always the option availability */
   constructor(of, changes, always) {
@@ -2170,28 +2141,22 @@ class Availability {
    */
   *events(event) {
     const { kind, of, why, text } = event;
-    this.#waited += performance.now() - this.#waitingSince;
     if (kind === "connected") {
-      [this.#recovering, this.#waited] = [new Set(this.#offline), 0];
+      this.#recovering = new Set(this.#offline);
       this.#held.clear();
-      [this.#hasHeartbeats, this.#isExact] = [true, false];
-    } else if (text === "catching up") {
-      this.#isExact = true;
     } else if (kind === "unreachable") {
       this.reportAt = Infinity;
       this.#recovering.clear();
       for (const path of [...this.#reported, ...this.#held.keys()]) this.#held.set(path, { due: 0, why });
-    } else {
+    } else if (text !== "catching up") {
+      // That comment does not prove that the server has a quorum.
       if (kind === "offline" && this.collections.includes(of)) {
-        const due = this.#hasHeartbeats ? Math.min(performance.now() + maxElection, this.reportAt) : 0;
+        const due = Math.min(performance.now() + maxElection, this.reportAt);
         this.#recovering.delete(of);
         if (!this.#held.has(of)) this.#held.set(of, { due, why });
       } else if (kind === "online" && this.collections.includes(of)) {
         this.#held.delete(of);
-        if (this.#offline.has(of)) {
-          this.#recovering.add(of);
-          this.#waited = 0;
-        }
+        if (this.#offline.has(of)) this.#recovering.add(of);
       } else if (kind !== "comment") {
         if (kind === "reset") this.#loading.add(of);
         else if (kind === "ready") this.#loading.delete(of);
@@ -2211,14 +2176,11 @@ class Availability {
       this.#offline.delete(path);
       yield { of: path, kind: "online" };
     }
-    this.#waitingSince = performance.now();
   }
 
   /** Report whether an item shows that the missed changes have arrived. @param {Event & {text?: string}} event */
   #isCurrent({ kind, of, text }) {
-    if (this.#isExact || !this.#hasHeartbeats)
-      return text === "caught up" || (kind === "online" && this.#recovering.has(of));
-    return kind === "comment" || this.#waited >= catchUpTime;
+    return text === "caught up" || (kind === "online" && this.#recovering.has(of));
   }
 }
 
@@ -2951,8 +2913,8 @@ function checkReturned(value) {
 /** Throw unless these are valid arguments of step. @param {any} target @param {any} name */
 function checkStep(target, name) {
   let problem = "";
-  if (name?._forItem && !target?._forItem) problem = "the arguments are swapped";
-  else if (typeof target?._forItem !== "function") problem = "the target must be a collection or a log";
+  if (name?._forStep && !target?._forStep) problem = "the arguments are swapped";
+  else if (typeof target?._forStep !== "function") problem = "the target must be a collection or a log";
   else if (typeof name !== "string" || !name) problem = "the name must be a string that is not empty";
   if (problem) throw new TypeError(`step(target, name): ${problem}, as in step(net.map("fees"), "fee")`);
 }
@@ -2994,7 +2956,7 @@ function failureText(error) {
 
 
 /**
- * @typedef {<T extends {_forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T}>(target: T, name: string) => T} Step
+ * @typedef {<T extends {_forStep(query: StepQuery, steps: StepUses): T}>(target: T, name: string) => T} Step
  *   Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  *   every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
  *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
@@ -3032,22 +2994,20 @@ async function withSteps(steps, handler) {
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
  * @template {{value: any}} T
- * @param {StepUses} steps @param {ItemQuery} query @param {string} url @param {APIRequest} request
+ * @param {StepUses} steps @param {StepQuery} query @param {string} url @param {APIRequest} request
  * @param {(request: APIRequest) => Promise<T>} send
  */
 async function useStep(steps, query, url, request, send) {
   const { method, path, headers = {} } = request;
-  const isStep = "claim" in query;
-  if (isStep && steps.ended) {
+  if (steps.ended) {
     throw new MosaikError(0, { code: "failed_precondition", message: "a step needs a running handler" });
   }
   const update = "If-Match" in headers || "If-None-Match" in headers; // Its body depends on the current value.
   const batch = query.first_offset !== query.last_offset;
   const body = update || !("body" in request) ? "" : encoded(request.body);
   const text = [method, url + path + queryText(request.query ?? {}), body].join(" ");
-  const key = JSON.stringify(isStep ? query.step : [query.step, url, path.split("/", 2)]); // exactlyOnce covers each collection.
   /** @type {StepUse} */
-  const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
+  const use = steps.uses?.get(query.step) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
   // Equal writes of a batch are likely to come from a loop over its items.
   const mayRepeat = !(update || batch || query.strict);
@@ -3056,8 +3016,8 @@ async function useStep(steps, query, url, request, send) {
     steps.error ??= error;
     throw error;
   }
-  (steps.uses ??= new Map()).set(key, use);
-  const firstRepetition = isStep && !idle && !use.repeated;
+  (steps.uses ??= new Map()).set(query.step, use);
+  const firstRepetition = !idle && !use.repeated;
   use.repeated ||= firstRepetition;
   use.text = text;
   use.inFlight++;
@@ -3069,8 +3029,7 @@ async function useStep(steps, query, url, request, send) {
     return response;
   } catch (e) {
     const finished = e instanceof MosaikError && e._body.already_finished;
-    if (e instanceof MosaikError && e.effect === "none")
-      use.decided ||= isMissing(e) || (isConflict(e) && isStep && !update);
+    if (e instanceof MosaikError && e.effect === "none") use.decided ||= isMissing(e) || (isConflict(e) && !update);
     else use.unknown = true;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
     if (e instanceof MosaikError) checkKeys(steps, query, e._body);
@@ -3085,13 +3044,13 @@ async function useStep(steps, query, url, request, send) {
   }
 }
 
-/** Describe the job, item or batch of a step. @param {StepUses} steps @param {ItemQuery} query */
+/** Describe the job, item or batch of a step. @param {StepUses} steps @param {StepQuery} query */
 const describeWork = (steps, query) =>
   query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
 
 /**
  * Warn about an equal write, and return a request that the server counts in its metric.
- * @param {StepUses} steps @param {ItemQuery} query @param {APIRequest} request @returns {APIRequest}
+ * @param {StepUses} steps @param {StepQuery} query @param {APIRequest} request @returns {APIRequest}
  */
 function reportRepetition(steps, query, request) {
   const work = describeWork(steps, query);
@@ -3104,7 +3063,7 @@ function reportRepetition(steps, query, request) {
 
 /**
  * Warn if the body of a response has the outcome of a write with other keys.
- * @param {StepUses} steps @param {ItemQuery} query @param {any} body
+ * @param {StepUses} steps @param {StepQuery} query @param {any} body
  */
 function checkKeys(steps, query, body) {
   if (!body?.other_keys) return;
@@ -3236,14 +3195,12 @@ class Wait {
 
 // ---- javascript/transport.mjs
 
-// Sends requests with the protocol that the servers support, and polls for jobs and locks.
+// Sends requests, and polls for jobs and locks.
 
 
-/** @typedef {Record<string, string>} ItemQuery */
-/** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
+/** @typedef {Record<string, string>} StepQuery */
 
 const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client asks again for a missing feature
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -3322,11 +3279,10 @@ class Transport {
     const probeDeadline = Math.min(deadline, now + this.timeout);
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
-    if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
-        if (!cluster.legacy) return await new Attempts(cluster, request, deadline).run();
+        return await new Attempts(cluster, request, deadline).run();
       } catch (e) {
         if (!(e instanceof MustPinError)) throw e;
       }
@@ -3340,18 +3296,14 @@ class Transport {
   }
 
   /**
-   * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
+   * Find a server that responds, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
   async #probe({ signal, shutdown, admission, lag }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
-    const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    const { attempt } = await new Attempts(cluster, probe, deadline).run();
     lag?.skip();
-    cluster.legacy = !value.features?.includes("replicated-idempotency");
-    cluster.slots = Boolean(value.features?.includes("slots"));
-    cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
-    cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
   }
 
@@ -3468,8 +3420,7 @@ class Transport {
       }
     } catch (e) {
       turns.close();
-      // An earlier release withdraws the grant when the connection closes.
-      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain) && !this.cluster.legacy;
+      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain);
       if (mayHaveGrant && (await collect())) {
         // The abandoned poll has its own connection, so that request may have passed it.
         await sleep(Math.max(polledAt + pollArrivalTime - performance.now(), 0));
@@ -3500,19 +3451,17 @@ class PoolTransport extends Transport {
   }
 }
 
-/** Sends writes that take effect once for a job, an item or a batch. */
-class ItemTransport extends Transport {
+/** Sends the write of the step that query describes. */
+class StepTransport extends Transport {
   #query;
-  #reserve;
   #steps;
 
-  /** @param {Cluster} cluster @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] */
-  constructor(cluster, query, reserve, steps) {
+  /** @param {Cluster} cluster @param {StepQuery} query @param {StepUses} steps */
+  constructor(cluster, query, steps) {
     super(cluster);
-    this.#reserve = reserve;
     this.#query = query;
     this.#steps = steps;
-    this.isStep = "claim" in query;
+    this.isStep = true;
   }
 
   /** @override @param {APIRequest} request */
@@ -3520,14 +3469,7 @@ class ItemTransport extends Transport {
     if (request.method === "GET") return super.send(request);
     const send = (/** @type {APIRequest} */ write) =>
       super.send({ ...write, query: { ...write.query, ...this.#query }, delivery: "repeatable" });
-    if (this.#steps) return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
-    const release = this.#reserve?.(this.cluster.servers[0].url, request.path);
-    try {
-      return await send(request);
-    } catch (e) {
-      release?.();
-      throw e;
-    }
+    return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }
 }
 
@@ -3573,11 +3515,11 @@ class Collection {
   }
 
   /**
-   * Implement steps, Job.exactlyOnce and withBatch.
-   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {this}
+   * Return a copy whose write is a step.
+   * @param {StepQuery} query @param {StepUses} steps @returns {this}
    */
-  _forItem(query, reserve, steps) {
-    const _transport = new ItemTransport(this._transport.cluster, query, reserve, steps);
+  _forStep(query, steps) {
+    const _transport = new StepTransport(this._transport.cluster, query, steps);
     return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
   }
 
@@ -3603,15 +3545,9 @@ class Collection {
 
   /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
   async *_pages(part, { strong = true, signal, ...query }) {
-    const read = () =>
-      this._transport.ask({ method: "GET", path: this._path, query: { ...query, strong: `${strong}` }, signal });
     do {
-      const page = await read().catch((e) => {
-        const position = /^(\d+)\./.exec(query.after ?? "")?.[1];
-        if (!(e instanceof MosaikError && e.field === "after" && position)) throw e;
-        query.after = position; // The listing has reached a server of an earlier release.
-        return read();
-      });
+      const request = { method: "GET", path: this._path, query: { ...query, strong: `${strong}` }, signal };
+      const page = await this._transport.ask(request);
       yield* page[part];
       query.after = page.cursor ?? page.next;
     } while (query.after !== undefined);
@@ -3816,7 +3752,7 @@ class MosaikMap extends Collection {
       throw invalid(name, `txn has no option ${name}; use expect, absent, add, put, delete, ttl and signal`);
     const body = {
       if: [...txnEntries("expect", expect), ...absent.map((key) => ({ key: identifier("key", key), absent: true }))],
-      ...(add && { add: txnEntries("add", add).map(({ key, value }) => ({ key, value: exactInteger(value) })) }), // Earlier releases reject the field.
+      add: txnEntries("add", add ?? []).map(({ key, value }) => ({ key, value: exactInteger(value) })),
       put: txnEntries("put", put).map((entry) => ((ttl ?? 0) === 0 ? entry : { ...entry, ttl: durationText(ttl) })),
       delete: deleted.map((key) => identifier("key", key)),
     };
@@ -4295,7 +4231,7 @@ class JobBatcher {
           signal: finished.length > 0 ? undefined : this.#draining,
           linger: this.#transport.withdrawTimeout(),
           onProgress,
-          // Another server may return the claims, for example if this one runs an earlier release.
+          // Another server may return the claims that an attempt without a response has made.
           affinity: rejections > 0 ? { server: rejections % this.#transport.cluster.servers.length } : undefined,
         });
         if (count > 0) this.backlog = value.ready;
@@ -4453,11 +4389,11 @@ class PollLimit {
 const childProgram = () =>
   [
     "function checkReturned(value) {\n  if (typeof value?.next !== \"function\" || typeof value.throw !== \"function\") return;\n  throw new TypeError(\"the handler returned a generator, which does not run unless the handler iterates over it\");\n}",
-    "function checkStep(target, name) {\n  let problem = \"\";\n  if (name?._forItem && !target?._forItem) problem = \"the arguments are swapped\";\n  else if (typeof target?._forItem !== \"function\") problem = \"the target must be a collection or a log\";\n  else if (typeof name !== \"string\" || !name) problem = \"the name must be a string that is not empty\";\n  if (problem) throw new TypeError(`step(target, name): ${problem}, as in step(net.map(\"fees\"), \"fee\")`);\n}",
+    "function checkStep(target, name) {\n  let problem = \"\";\n  if (name?._forStep && !target?._forStep) problem = \"the arguments are swapped\";\n  else if (typeof target?._forStep !== \"function\") problem = \"the target must be a collection or a log\";\n  else if (typeof name !== \"string\" || !name) problem = \"the name must be a string that is not empty\";\n  if (problem) throw new TypeError(`step(target, name): ${problem}, as in step(net.map(\"fees\"), \"fee\")`);\n}",
     "function failureText(error) {\n  const [maxBytes, maxCauses, framesBeforeCause] = [2048, 3, 3];\n  const encode = (/** @type {string} */ text) => new TextEncoder().encode(text);\n  const truncate = (/** @type {string} */ text, /** @type {number} */ bytes) =>\n    new TextDecoder().decode(encode(text).subarray(0, bytes), { stream: true }); // It omits a partial character.\n  const causeOf = (/** @type {any} */ e) => e?.cause ?? (e instanceof AggregateError ? e.errors[0] : undefined);\n  const lines = [];\n  try {\n    if (typeof error?._failureText === \"string\") return error._failureText; // from a child process\n    for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = causeOf(e), depth++) {\n      const text = String(e) === \"[object Object]\" ? String(e.message ?? JSON.stringify(e)) : String(e);\n      lines.push(depth === 0 ? text : \"caused by \" + text.slice(0, maxBytes).replace(/\\s*[\\r\\n]\\s*/g, \" \"));\n      const frames = String(e?.stack)\n        .replace(text, \"\")\n        .split(\"\\n\")\n        .filter((line) => /^\\s+at |^[^@]*@.*:\\d+$/.test(line) && !/node:internal|\\[eval\\]/.test(line));\n      lines.push(...frames.slice(0, causeOf(e) ? framesBeforeCause : undefined));\n    }\n  } catch {\n    // A getter or a conversion has thrown. The lines so far are still useful.\n  }\n  const [message = \"the handler threw a value without a string form\", ...rest] = lines;\n  return truncate(message, maxBytes) + \"\\n\\n\" + truncate(rest.join(\"\\n\"), maxBytes);\n}",
     "function handlerProblem(handler) {\n  if (typeof handler !== \"function\") return \"is not a function\";\n  if (/GeneratorFunction/.test(handler[Symbol.toStringTag]))\n    return \"is a generator function, whose body would never run\";\n  return handler.prototype && /^class\\b/.test(Function.prototype.toString.call(handler)) ? \"is a class\" : \"\";\n}",
     "function killDescendants(process, fs, leader, [sinceTick, sincePid]) {\n  const maxScans = 100; // A process of another user cannot be stopped, and may keep forking.\n  const ignoreErrors = (/** @type {() => any} */ call) => {\n    try {\n      return call();\n    } catch {\n      return undefined; // The process has exited or belongs to another user.\n    }\n  };\n  if (process.platform !== \"linux\") return;\n  const found = new Set([leader]);\n  for (let scans = 0, known = 0; known < found.size && scans < maxScans; scans++) {\n    known = found.size;\n    for (const pid of ignoreErrors(() => fs.readdirSync(\"/proc\").map(Number).filter(Boolean)) ?? []) {\n      const stat = ignoreErrors(() => fs.readFileSync(`/proc/${pid}/stat`, \"latin1\")) ?? \"\";\n      const {\n        1: parent,\n        2: group,\n        3: session,\n        19: tick,\n      } = stat\n        .slice(stat.lastIndexOf(\")\") + 2)\n        .split(\" \", 20)\n        .map(Number);\n      if (found.has(pid) || !(found.has(parent) || found.has(session))) continue;\n      if (group !== leader && (tick < sinceTick || (tick === sinceTick && pid <= sincePid))) continue;\n      found.add(pid);\n      ignoreErrors(() => process.kill(pid, \"SIGSTOP\")); // It keeps its children for the next scan, and starts no more.\n    }\n  }\n  found.delete(leader);\n  for (const pid of found) ignoreErrors(() => process.kill(pid, \"SIGKILL\"));\n}",
-    "function runChild(process, require, load) {\n  const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive\n  process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.\n  const sendToParent = process.send.bind(process);\n  const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });\n  const jobStart = new Float64Array(new SharedArrayBuffer(16)).fill(Infinity); // for killDescendants\n  // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.\n  const watcher = `new (require(\"net\").Socket)({ fd: 4, writable: false }).on(\"error\", () => {}).on(\"close\", () => {\n    (${killDescendants})(process, require(\"fs\"), process.pid, require(\"worker_threads\").workerData);\n    process.kill(process.platform === \"win32\" ? process.pid : -process.pid, \"SIGKILL\");\n  }).resume()`;\n  new (require(\"worker_threads\").Worker)(watcher, { eval: true, execArgv: [], workerData: jobStart }).unref();\n  // systemd signals all processes of a service, but only the parent may react.\n  for (const signal of [\"SIGINT\", \"SIGTERM\"]) process.on(signal, () => {});\n\n  /** Apply toJSON, which a structured clone would lose. @param {any} value @returns {any} */\n  const plain = (value) => {\n    if (typeof value?.toJSON === \"function\" && !(value instanceof Date)) value = value.toJSON();\n    if (Array.isArray(value)) return value.map(plain);\n    if (Object.prototype.toString.call(value) !== \"[object Object]\") return value;\n    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));\n  };\n  const describe = (/** @type {any} */ e) => {\n    const text = failureText(e);\n    try {\n      const kinds = [];\n      for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);\n      if ([e?.name, e?.cause?.name].includes(\"AlreadyFinishedError\")) kinds.push(\"PermanentError\");\n      if (e?.name === \"StepReusedError\" && e._body?.permanent) kinds.push(\"PermanentError\");\n      const kind = kinds.find((name) => name === \"PermanentError\" || name === \"Snooze\");\n      const formatPending = [e, e?.cause].some((x) => x?._body?.format_pending === true);\n      return { kind, delay: Number(e?.delay ?? 0), formatPending, text, stack: require(\"util\").inspect(e) };\n    } catch {\n      return { text, stack: text };\n    }\n  };\n  process.on(\n    \"uncaughtExceptionMonitor\",\n    (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),\n  );\n  // After this process has exited, the parent cannot find the descendants that have their own sessions.\n  const onUnexpectedExit = () => killDescendants(process, require(\"fs\"), process.pid, jobStart);\n  process.on(\"exit\", onUnexpectedExit);\n\n  /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */\n  const calls = new Map();\n  let lastCall = 0;\n  const call = (/** @type {string} */ method, /** @type {unknown[]} */ args) =>\n    new Promise((resolve, reject) => {\n      send({ call: ++lastCall, method, args: plain(args) });\n      calls.set(lastCall, { resolve, reject });\n    });\n\n  /** @type {(job: unknown) => unknown} */\n  let handler;\n  /** @type {(() => unknown) | undefined} */\n  let onChildExit;\n  const start = async (/** @type {string} */ url) => {\n    const module = await load(url);\n    const exported = (/** @type {string} */ name) => module[name] ?? module.default?.[name];\n    // The default export of a CommonJS module is its exports object.\n    handler = typeof module.default === \"function\" ? module.default : module.default?.default;\n    if (handlerProblem(handler)) throw new TypeError(`its default export ${handlerProblem(handler)}`);\n    for (const name of [\"onChildStart\", \"onChildExit\"]) {\n      const problem = exported(name) && handlerProblem(exported(name));\n      if (problem) throw new TypeError(`its export ${name} ${problem}`);\n    }\n    onChildExit = exported(\"onChildExit\");\n    await exported(\"onChildStart\")?.();\n  };\n  const exit = async () => {\n    process.off(\"exit\", onUnexpectedExit);\n    try {\n      await onChildExit?.();\n    } catch (e) {\n      console.error(\"onChildExit failed:\", e);\n    }\n    process.channel?.unref();\n    const flushAndExit = () => process.stdout.write(\"\", () => process.stderr.write(\"\", () => process.exit()));\n    require(\"timers\").setTimeout(flushAndExit, exitDelay).unref();\n  };\n  const run = async (/** @type {any} */ { job, methods, query, identity, keepsResult }) => {\n    job.signal = new AbortController().signal; // The parent kills this process instead.\n    const define = (/** @type {string} */ name, /** @type {Function} */ value) =>\n      Object.defineProperty(job, name, { value, configurable: true });\n    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */\n    const steps = { job: job.key };\n    for (const method of methods)\n      define(method, async (/** @type {unknown[]} */ ...args) => {\n        if (steps.error) throw steps.error;\n        if (steps.ended) throw new Error(`job.${method} needs a running handler`); // The parent may have the next job.\n        return call(method, args);\n      });\n    define(\"step\", (/** @type {any} */ target, /** @type {string} */ step) => {\n      checkStep(target, step);\n      return target._forItem({ ...query, step }, undefined, steps);\n    });\n    define(\"exactlyOnce\", (/** @type {any} */ target, /** @type {string} */ step) => {\n      if (identity) return target._forItem({ item: identity, step }, undefined, steps);\n      throw Object.assign(new Error(\"the job has no identity\"), { code: \"failed_precondition\", effect: \"none\" });\n    });\n    let value;\n    try {\n      value = await handler(job);\n      checkReturned(value);\n      if (steps.error) throw steps.error;\n    } catch (e) {\n      const failed = describe(e);\n      return { failed: steps.error && failed.kind !== \"PermanentError\" ? describe(steps.error) : failed };\n    } finally {\n      steps.ended = true;\n    }\n    return { value: keepsResult ? value : undefined };\n  };\n  const respond = (/** @type {object} */ outcome) => {\n    jobStart.fill(Infinity);\n    try {\n      send(plain(outcome));\n    } catch (e) {\n      const text = `the result is not JSON: ${failureText(e)}`;\n      send({ failed: { kind: \"PermanentError\", text, stack: text } });\n    }\n  };\n  process.on(\"message\", async (/** @type {any} */ { mosaikParent: message }) => {\n    if (!message) return;\n    if (message.since) jobStart.set(message.since);\n    // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.\n    if (message.job) return require(\"timers\").setImmediate(respond, await run(message));\n    if (message.exit) return exit();\n    if (message.call) {\n      const pending = calls.get(message.call);\n      calls.delete(message.call);\n      if (message.error) pending?.reject(Object.assign(new Error(message.error.message), message.error));\n      return pending?.resolve(message.value);\n    }\n    try {\n      await start(message.module);\n      respond({});\n    } catch (e) {\n      send({ failed: describe(e) });\n    }\n  });\n}",
+    "function runChild(process, require, load) {\n  const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive\n  process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.\n  const sendToParent = process.send.bind(process);\n  const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });\n  const jobStart = new Float64Array(new SharedArrayBuffer(16)).fill(Infinity); // for killDescendants\n  // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.\n  const watcher = `new (require(\"net\").Socket)({ fd: 4, writable: false }).on(\"error\", () => {}).on(\"close\", () => {\n    (${killDescendants})(process, require(\"fs\"), process.pid, require(\"worker_threads\").workerData);\n    process.kill(process.platform === \"win32\" ? process.pid : -process.pid, \"SIGKILL\");\n  }).resume()`;\n  new (require(\"worker_threads\").Worker)(watcher, { eval: true, execArgv: [], workerData: jobStart }).unref();\n  // systemd signals all processes of a service, but only the parent may react.\n  for (const signal of [\"SIGINT\", \"SIGTERM\"]) process.on(signal, () => {});\n\n  /** Apply toJSON, which a structured clone would lose. @param {any} value @returns {any} */\n  const plain = (value) => {\n    if (typeof value?.toJSON === \"function\" && !(value instanceof Date)) value = value.toJSON();\n    if (Array.isArray(value)) return value.map(plain);\n    if (Object.prototype.toString.call(value) !== \"[object Object]\") return value;\n    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));\n  };\n  const describe = (/** @type {any} */ e) => {\n    const text = failureText(e);\n    try {\n      const kinds = [];\n      for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);\n      if ([e?.name, e?.cause?.name].includes(\"AlreadyFinishedError\")) kinds.push(\"PermanentError\");\n      if (e?.name === \"StepReusedError\" && e._body?.permanent) kinds.push(\"PermanentError\");\n      const kind = kinds.find((name) => name === \"PermanentError\" || name === \"Snooze\");\n      return { kind, delay: Number(e?.delay ?? 0), text, stack: require(\"util\").inspect(e) };\n    } catch {\n      return { text, stack: text };\n    }\n  };\n  process.on(\n    \"uncaughtExceptionMonitor\",\n    (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),\n  );\n  // After this process has exited, the parent cannot find the descendants that have their own sessions.\n  const onUnexpectedExit = () => killDescendants(process, require(\"fs\"), process.pid, jobStart);\n  process.on(\"exit\", onUnexpectedExit);\n\n  /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */\n  const calls = new Map();\n  let lastCall = 0;\n  const call = (/** @type {string} */ method, /** @type {unknown[]} */ args) =>\n    new Promise((resolve, reject) => {\n      send({ call: ++lastCall, method, args: plain(args) });\n      calls.set(lastCall, { resolve, reject });\n    });\n\n  /** @type {(job: unknown) => unknown} */\n  let handler;\n  /** @type {(() => unknown) | undefined} */\n  let onChildExit;\n  const start = async (/** @type {string} */ url) => {\n    const module = await load(url);\n    const exported = (/** @type {string} */ name) => module[name] ?? module.default?.[name];\n    // The default export of a CommonJS module is its exports object.\n    handler = typeof module.default === \"function\" ? module.default : module.default?.default;\n    if (handlerProblem(handler)) throw new TypeError(`its default export ${handlerProblem(handler)}`);\n    for (const name of [\"onChildStart\", \"onChildExit\"]) {\n      const problem = exported(name) && handlerProblem(exported(name));\n      if (problem) throw new TypeError(`its export ${name} ${problem}`);\n    }\n    onChildExit = exported(\"onChildExit\");\n    await exported(\"onChildStart\")?.();\n  };\n  const exit = async () => {\n    process.off(\"exit\", onUnexpectedExit);\n    try {\n      await onChildExit?.();\n    } catch (e) {\n      console.error(\"onChildExit failed:\", e);\n    }\n    process.channel?.unref();\n    const flushAndExit = () => process.stdout.write(\"\", () => process.stderr.write(\"\", () => process.exit()));\n    require(\"timers\").setTimeout(flushAndExit, exitDelay).unref();\n  };\n  const run = async (/** @type {any} */ { job, methods, query, keepsResult }) => {\n    job.signal = new AbortController().signal; // The parent kills this process instead.\n    const define = (/** @type {string} */ name, /** @type {Function} */ value) =>\n      Object.defineProperty(job, name, { value, configurable: true });\n    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */\n    const steps = { job: job.key };\n    for (const method of methods)\n      define(method, async (/** @type {unknown[]} */ ...args) => {\n        if (steps.error) throw steps.error;\n        if (steps.ended) throw new Error(`job.${method} needs a running handler`); // The parent may have the next job.\n        return call(method, args);\n      });\n    define(\"step\", (/** @type {any} */ target, /** @type {string} */ step) => {\n      checkStep(target, step);\n      return target._forStep({ ...query, step }, steps);\n    });\n    let value;\n    try {\n      value = await handler(job);\n      checkReturned(value);\n      if (steps.error) throw steps.error;\n    } catch (e) {\n      const failed = describe(e);\n      return { failed: steps.error && failed.kind !== \"PermanentError\" ? describe(steps.error) : failed };\n    } finally {\n      steps.ended = true;\n    }\n    return { value: keepsResult ? value : undefined };\n  };\n  const respond = (/** @type {object} */ outcome) => {\n    jobStart.fill(Infinity);\n    try {\n      send(plain(outcome));\n    } catch (e) {\n      const text = `the result is not JSON: ${failureText(e)}`;\n      send({ failed: { kind: \"PermanentError\", text, stack: text } });\n    }\n  };\n  process.on(\"message\", async (/** @type {any} */ { mosaikParent: message }) => {\n    if (!message) return;\n    if (message.since) jobStart.set(message.since);\n    // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.\n    if (message.job) return require(\"timers\").setImmediate(respond, await run(message));\n    if (message.exit) return exit();\n    if (message.call) {\n      const pending = calls.get(message.call);\n      calls.delete(message.call);\n      if (message.error) pending?.reject(Object.assign(new Error(message.error.message), message.error));\n      return pending?.resolve(message.value);\n    }\n    try {\n      await start(message.module);\n      respond({});\n    } catch (e) {\n      send({ failed: describe(e) });\n    }\n  });\n}",
     "runChild(process, require, (url) => import(url));",
   ].join("\n");
 
@@ -4536,8 +4472,7 @@ function runChild(process, require, load) {
       if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
       if (e?.name === "StepReusedError" && e._body?.permanent) kinds.push("PermanentError");
       const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
-      const formatPending = [e, e?.cause].some((x) => x?._body?.format_pending === true);
-      return { kind, delay: Number(e?.delay ?? 0), formatPending, text, stack: require("util").inspect(e) };
+      return { kind, delay: Number(e?.delay ?? 0), text, stack: require("util").inspect(e) };
     } catch {
       return { text, stack: text };
     }
@@ -4587,7 +4522,7 @@ function runChild(process, require, load) {
     const flushAndExit = () => process.stdout.write("", () => process.stderr.write("", () => process.exit()));
     require("timers").setTimeout(flushAndExit, exitDelay).unref();
   };
-  const run = async (/** @type {any} */ { job, methods, query, identity, keepsResult }) => {
+  const run = async (/** @type {any} */ { job, methods, query, keepsResult }) => {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
@@ -4601,11 +4536,7 @@ function runChild(process, require, load) {
       });
     define("step", (/** @type {any} */ target, /** @type {string} */ step) => {
       checkStep(target, step);
-      return target._forItem({ ...query, step }, undefined, steps);
-    });
-    define("exactlyOnce", (/** @type {any} */ target, /** @type {string} */ step) => {
-      if (identity) return target._forItem({ item: identity, step }, undefined, steps);
-      throw Object.assign(new Error("the job has no identity"), { code: "failed_precondition", effect: "none" });
+      return target._forStep({ ...query, step }, steps);
     });
     let value;
     try {
@@ -4811,10 +4742,10 @@ function inheritedFlags(flags) {
 }
 
 /**
- * @param {{kind?: string, delay?: number, formatPending?: boolean, text: string, stack?: string}} failure
+ * @param {{kind?: string, delay?: number, text: string, stack?: string}} failure
  *   text is from failureText
  */
-function restoreError({ kind, delay = 0, formatPending, text, stack = text }) {
+function restoreError({ kind, delay = 0, text, stack = text }) {
   if (kind === "Snooze") return new Snooze(delay);
   const [summary] = text.split("\n", 1);
   const error = kind ? new PermanentError(summary) : new Error(summary);
@@ -4822,7 +4753,6 @@ function restoreError({ kind, delay = 0, formatPending, text, stack = text }) {
     stack: { value: stack },
     toString: { value: () => summary },
     _failureText: { value: text },
-    _body: { value: { format_pending: formatPending } },
   });
 }
 
@@ -4886,11 +4816,7 @@ class ProcessRunner {
     const methods = Object.getOwnPropertyNames(job).filter((name) => typeof job[name] === "function");
     for (const name of methods) delete data[name];
     child.jobs++;
-    return child.ask(
-      { job: data, methods, query, identity: grant.identity, keepsResult: grant.keeps_result },
-      signal,
-      job,
-    );
+    return child.ask({ job: data, methods, query, keepsResult: grant.keeps_result }, signal, job);
   }
 
   /** Stop the idle children now, and the others when they are released. */
@@ -4951,8 +4877,6 @@ function traceHeaders(trace) {
 // Reports the outcome of a job.
 
 
-const formatSnooze = 5000; // milliseconds by which a job is postponed if its step waits for a format
-
 /** A negative delay is due now. @param {number} delay */
 const delayParameter = (delay) => (delay < 0 ? 0 : delay);
 
@@ -5011,33 +4935,21 @@ async function succeedJob(claim, grant, result) {
 /** @param {Claim} claim @param {string} text a message, or the result of failureText @param {boolean} permanent */
 async function sendFailure(claim, text, permanent) {
   const [, message = text, traceback = ""] = /^(.*)\n\n(.*)$/s.exec(text) ?? [];
-  const send = (/** @type {unknown} */ body) =>
-    claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body });
-  await send({ message, traceback }).catch((e) => {
-    if (!hasCode(e, "invalid_argument")) throw e;
-    return send(message); // Earlier releases accept only a message.
-  });
+  await claim.ask("fail", { query: { permanent, backoff: !permanent }, body: { message, traceback } });
 }
 
 /**
- * Report what a handler has thrown. If that is not supported, release the job instead.
+ * Report what a handler has thrown. A Snooze with an invalid delay fails the attempt.
  * @param {Claim} claim @param {unknown} error @returns {Promise<void>}
  */
 async function failJob(claim, error) {
-  const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
-  const permanent = isPermanent(error);
-  if (!permanent && isFormatPending(error)) return failJob(claim, new Snooze(formatSnooze));
+  if (!(error instanceof Snooze)) return sendFailure(claim, failureText(error), isPermanent(error));
   try {
-    if (error instanceof Snooze) await claim.ask("snooze", { query });
-    else await sendFailure(claim, failureText(error), permanent);
+    await claim.ask("snooze", { query: { delay: delayParameter(error.delay) } });
   } catch (e) {
-    if (error instanceof Snooze && hasCode(e, "invalid_argument")) {
-      logFailure("snoozing a job", e);
-      return failJob(claim, e);
-    }
-    if (!hasCode(e, "not_found", "failed_precondition")) throw e;
-    if (permanent) console.warn(`the job cannot become a dead letter and will be released: ${e}`);
-    await claim.ask("return", { query });
+    if (!hasCode(e, "invalid_argument")) throw e;
+    logFailure("snoozing a job", e);
+    await failJob(claim, e);
   }
 }
 
@@ -5222,16 +5134,10 @@ const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time,
  */
 function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", traceback, trace = {} } = grant;
-  /** @type {Job["exactlyOnce"]} */
-  const exactlyOnce = (target, step) => {
-    if (grant.identity) return target._forItem({ item: grant.identity, step }, undefined, steps);
-    const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
-    throw new MosaikError(0, { code: "failed_precondition", message });
-  };
   /** @type {Job["step"]} */
   const step = (target, name) => {
     checkStep(target, name);
-    return target._forItem({ ...stepQuery(claim, grant), step: name }, undefined, steps);
+    return target._forStep({ ...stepQuery(claim, grant), step: name }, steps);
   };
   const id = async () =>
     (await claim.ask("stable-id", { query: { item_time: grant.time }, delivery: "repeatable" })).stable_id;
@@ -5239,7 +5145,6 @@ function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   // The methods are not enumerable, so that a job can be copied and compared as data.
   Object.defineProperty(job, "step", { value: step, writable: true, configurable: true });
   Object.defineProperty(job, "id", { value: id, writable: true, configurable: true });
-  Object.defineProperty(job, "exactlyOnce", { value: exactlyOnce, writable: true, configurable: true });
   Object.defineProperty(job, "doneAndEnqueue", { value: doneAndEnqueue, writable: true, configurable: true });
   Object.defineProperty(job, controllerKey, { value: controller });
   return /** @type {Job} */ (Object.defineProperty(job, "signal", lazySignal));
@@ -5384,11 +5289,6 @@ async function awaitResult(transport, path, key, timeout, signal) {
  * @property {Step} step returns a collection or a log for one write, which happens once for this job
  * @property {() => Promise<string>} id requests an ID that is the same in all attempts and differs for every other job, even
  *   one with the same key. Use it as the idempotency key for an external API.
- * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
- *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
- *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   A different second write throws StepReusedError.
- *   Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
  * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -5818,82 +5718,6 @@ async function appendShared(transport, request, count) {
  * @property {AbortSignal} [signal] stops the stage
  */
 
-/**
- * Return a collection or a log whose write holds the output of a batch, and takes effect once for each item, as in
- * withBatch(words, "splitter", lines).appendBatch(output).
- *
- * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
- * the items, the write fails with the code "aborted", and Cursor.run splits the batch.
- *
- * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
- *
- * @deprecated In the handler of Cursor.run, use batch.step. It does not recognize these writes, so let the cursor commit all
- *   items before you switch.
- * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
- * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
- */
-function withBatch(target, source, items) {
-  if (!items.length) throw invalid("items", "a batch needs at least one item");
-  const ordered = [...items].sort((a, b) => (a.offset < b.offset ? -1 : 1)); // The handler may have reordered them.
-  const [first, last] = [ordered[0], ordered[ordered.length - 1]];
-  return target._forItem(
-    { source, first_offset: String(first.offset), last_offset: String(last.offset), last_time: last.time },
-    (url, path) => batchWrites.get(last)?.reserve(url, path.split("/", 2).join("/"), source, first.offset, last.offset),
-  );
-}
-
-/** @type {WeakMap<LogItem, BatchWrites>} for each item that a running handler has received */
-const batchWrites = new WeakMap();
-
-/**
- * The writes of withBatch during one call of a handler. A collection cannot tell a second write for the same items from a
- * repetition, and would drop it as a duplicate.
- */
-class BatchWrites {
-  /** @type {Map<string, Set<{first: number, last: number}>>} */
-  #reserved = new Map();
-  /** @type {MosaikError | undefined} */
-  #error;
-
-  /**
-   * Call a handler with a copy of a batch. If a write was rejected, throw its error at the end.
-   * @param {LogItem[]} batch @param {(items: LogItem[]) => unknown} handler
-   */
-  async track(batch, handler) {
-    const items = structuredClone(batch);
-    for (const item of items) batchWrites.set(item, this);
-    try {
-      checkReturned(await handler([...items]));
-    } catch (e) {
-      throw this.#error ?? e;
-    } finally {
-      for (const item of items) batchWrites.delete(item);
-    }
-    if (this.#error) throw this.#error;
-  }
-
-  /**
-   * Reserve the offsets of a write, and return a function that releases them. Throw if another write has any.
-   * @param {string} url @param {string} collection @param {string} source @param {number} first @param {number} last
-   */
-  reserve(url, collection, source, first, last) {
-    const target = JSON.stringify([url, collection, source]);
-    const reserved = this.#reserved.get(target) ?? new Set();
-    if ([...reserved].some((other) => other.first <= last && first <= other.last)) {
-      this.#error = invalid(
-        "",
-        `not applied: the handler has already written to ${collection} with the source "${source}" for these items; ` +
-          "that write counts for all of them, so a corrected handler must write the rest of this batch with another source name",
-      );
-      throw this.#error;
-    }
-    const offsets = { first, last };
-    this.#reserved.set(target, reserved.add(offsets));
-    return () => void reserved.delete(offsets);
-  }
-}
-
 /** Report whether a request has failed only because a server or a collection was unavailable. @param {unknown} e */
 const isStageOutage = (e) => isTemporary(e) || (e instanceof MosaikError && e.effect === "unknown");
 
@@ -5911,7 +5735,7 @@ function batchOf(items, claim, steps) {
   /** @type {Step} */
   const step = (target, name) => {
     checkStep(target, name);
-    return target._forItem({ ...query, step: name }, undefined, steps);
+    return target._forStep({ ...query, step: name }, steps);
   };
   return /** @type {Batch} */ (Object.defineProperty(items, "step", { value: step }));
 }
@@ -5943,9 +5767,8 @@ async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop
     /** @type {StepUses} */
     const steps = {};
     try {
-      await withSteps(steps, () =>
-        new BatchWrites().track(batch, (items) => handler(batchOf(items, claim, steps), { signal })),
-      );
+      const items = structuredClone(batch); // The handler may change them, and the batch may be repeated.
+      await withSteps(steps, () => handler(batchOf(items, claim, steps), { signal }));
       return true;
     } catch (e) {
       if (!(e instanceof MosaikError) || batch.length === 1 || !needsSplit(e)) throw e;
@@ -6084,11 +5907,11 @@ class Log {
   }
 
   /**
-   * Implement steps, Job.exactlyOnce and withBatch.
-   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log<T>}
+   * Return a copy whose write is a step.
+   * @param {StepQuery} query @param {StepUses} steps @returns {Log<T>}
    */
-  _forItem(query, reserve, steps) {
-    return new Log(new ItemTransport(this.#transport.cluster, query, reserve, steps), this.name);
+  _forStep(query, steps) {
+    return new Log(new StepTransport(this.#transport.cluster, query, steps), this.name);
   }
 
   /** Append an item. @param {T} value @param {AppendOptions} [options] */
@@ -6126,7 +5949,7 @@ class Log {
     const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
     const own = identifier("sequence", sequence ?? "").toString();
     const earlier = identifier("previous", previous || "").toString();
-    const hasIdentity = transport instanceof ItemTransport || source || own || earlier;
+    const hasIdentity = transport.isStep || source || own || earlier;
     try {
       if (!hasIdentity && !condition.if_next) {
         const json = encoded([...values]);
@@ -6206,11 +6029,9 @@ class Log {
       /** @type {LogItem[]} */
       let items;
       try {
-        const query = { from, limit: String(limit) };
+        const query = { from, limit: String(limit), wait };
         const path = this.#path + "/items";
-        const waiting = wait
-          ? { wait, optional: { wait }, timeout: wait + this.#transport.timeout, extensible: true }
-          : {};
+        const waiting = wait ? { wait, timeout: wait + this.#transport.timeout, extensible: true } : {};
         ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none", ...waiting }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
@@ -6221,7 +6042,7 @@ class Log {
       const unreadable = items.findIndex((item) => item.error);
       if (unreadable === 0) throw new MosaikError(0, { code: "failed_precondition", message: items[0].error });
       if (items.length) return unreadable < 0 ? items : items.slice(0, unreadable);
-      wait = !wait && this.#transport.cluster.waitsForItems ? itemWait : 0;
+      wait = wait ? 0 : itemWait;
       if (!wait) for await (const _ of this.tail({ start: from, signal })) break;
     }
   }
@@ -6386,8 +6207,7 @@ class Cursor extends Consumer {
    * Items are processed at least once; batch.step writes their output exactly once. If handler throws a MosaikError because
    * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
    * the batch is split, unless a step may have an outcome for it. Such a batch keeps its bounds for every batchSize. Any
-   * other exception ends run without a commit. So does a reused step or a second write with withBatch for the same items,
-   * even if handler catches its error.
+   * other exception ends run without a commit. So does a reused step, even if handler catches its error.
    *
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.
@@ -6762,10 +6582,6 @@ class Cluster {
     this.limits = limitsOf(this.servers.map((server) => server.url));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
-    this.legacy = false; // a server runs a release without replicated idempotency keys
-    this.slots = false; // the servers record slots in collections
-    this.waitsForItems = false; // a read of a log accepts the parameter wait
-    this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
   }
@@ -6797,11 +6613,10 @@ class Cluster {
   }
 
   /**
-   * Return what the writes that can share a slot have in common, or "" if a write must not use a slot.
+   * Return what the writes that can share a slot have in common.
    * @param {string} path @param {boolean} pinned
    */
   slotScope(path, pinned) {
-    if (this.legacy || !(pinned || this.slots)) return "";
     return [this.servers[0].url, pinned, ...path.split("/", 2)].join(" ");
   }
 
@@ -6971,8 +6786,6 @@ async function sendResult(claim, name, body) {
   try {
     await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration, extensible: true });
   } catch (e) {
-    // A server of an earlier release reports the same outcome when the lease expires.
-    if (e instanceof MosaikError && e.status === 400 && body.interrupted) return;
     if (e instanceof MosaikError && [400, 413].includes(e.status) && body.error?.code !== "internal") {
       const message = `the function's result was rejected: ${e.message}`;
       return sendResult(claim, name, { error: { code: "internal", message } });
@@ -7240,8 +7053,7 @@ class Network {
    * the generator's method return or a permanent error stops it.
    *
    * Without the option changes, or with availability, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
-   * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
-   * can precede some of them.
+   * longer on a slow link. It yields "online" after the missed changes.
    *
    * @param {string | string[]} of @param {FollowOptions} [options]
    */
@@ -7276,6 +7088,5 @@ module.exports = {
   StepReusedError,
   Stream,
   TrimmedError,
-  withBatch,
   Workers,
 };

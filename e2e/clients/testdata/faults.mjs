@@ -1,6 +1,6 @@
 // The client of faults_test.go: faults.mjs SCENARIO.
 import assert from "node:assert/strict";
-import { connect, withBatch } from "./mosaik.mjs";
+import { connect } from "./mosaik.mjs";
 import { aborted, all, equal, fails, input, waitUntil } from "./support.mjs";
 
 const net = connect();
@@ -70,14 +70,6 @@ const scenarios = {
       'mosaik: setSchedule ignores the unknown option "timezone"',
       'mosaik: workers ignores the unknown option "stopAtDeadLetters"',
     ]);
-  },
-
-  async reordered_batch() {
-    const orders = net.log("orders");
-    await orders.appendBatch([2, 1, 4, 3]);
-    const batch = (await all(orders.read())).sort((a, b) => a.value - b.value);
-    await withBatch(orders, "sum", batch).append(10);
-    for (const item of batch) equal((await withBatch(orders, "sum", [item]).append(item.value)).duplicate, true);
   },
 
   async idle_cursor() {

@@ -52,15 +52,6 @@ def lossy_input() -> None:
     wait_until(lambda: values.add("tick") and values.get("brief") is None)
 
 
-def reordered_batch() -> None:
-    orders = net.log("orders")
-    orders.append_batch([2, 1, 4, 3])
-    batch = sorted(orders.read(), key=lambda item: item.value)
-    mosaik.with_batch(orders, "sum", batch).append(10)
-    for item in batch:
-        equal(mosaik.with_batch(orders, "sum", [item]).append(item.value).duplicate, True)
-
-
 def idle_cursor() -> None:
     net.log("orders").cursor("audit", lease=3).run(lambda _: None)
 

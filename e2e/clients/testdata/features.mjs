@@ -193,9 +193,9 @@ const scenarios = {
     const /** @type {boolean[]} */ repeated = [];
     await events.workers("once", { orderBy: "none" }).runPool(
       async (job) => {
-        await job.exactlyOnce(sums, "fee").add("fees", 5);
-        await job.exactlyOnce(sums, "count").update("count", (n = 0) => n + 1);
-        const { duplicate = false } = await job.exactlyOnce(events, "copy").append({});
+        await job.step(sums, "fee").add("fees", 5);
+        await job.step(sums, "count").update("count", (n = 0) => n + 1);
+        const { duplicate = false } = await job.step(events, "copy").append({});
         if (repeated.push(duplicate) === 1) throw new Snooze(0);
         settled.abort();
       },

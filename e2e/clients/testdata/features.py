@@ -7,7 +7,6 @@ import signal as signals
 import sys
 import threading
 from typing import Any
-from unittest import mock
 
 import mosaik
 from support import equal, fails, wait_until
@@ -184,9 +183,9 @@ def log() -> None:
     sums, stop, repeated = net.map("py-sums"), threading.Event(), []
 
     def settle(job: mosaik.Job) -> None:
-        job.exactly_once(sums, "fee").add("fees", 5)
-        job.exactly_once(sums, "count").update("count", lambda n: (n or 0) + 1)
-        repeated.append(job.exactly_once(events, "copy").append({}).duplicate)
+        job.step(sums, "fee").add("fees", 5)
+        job.step(sums, "count").update("count", lambda n: (n or 0) + 1)
+        repeated.append(job.step(events, "copy").append({}).duplicate)
         if len(repeated) == 1:
             raise mosaik.Snooze(0)
         stop.set()
@@ -196,7 +195,7 @@ def log() -> None:
 
 
 def listings() -> None:
-    """A loop that removes elements misses none, and a listing continues at a server that accepts only positions."""
+    """A loop that removes elements misses none."""
     count = 1020
     net.create_collection("queue", "py-listed")
     net.create_collection("list", "py-listed")
@@ -211,18 +210,6 @@ def listings() -> None:
             queue.delete(job["key"])
             values.delete(0)
     equal(seen, [(i, i) for i in range(count)])
-
-    transport = queue._core._transport
-    ask = transport.ask
-
-    async def earlier_release(request: Any) -> Any:
-        if not request.query.get("after", "0").isdigit():
-            raise mosaik.Error("invalid_argument", "after must be a non-negative integer", field="after")
-        return await ask(request)
-
-    with mock.patch.object(transport, "ask", earlier_release):
-        equal([job["value"] for job in queue.items()], list(range(10, count)))
-        equal(list(values.items()), list(range(10, count)))
 
 
 def serve() -> None:

@@ -4,9 +4,7 @@ import { connect } from "./mosaik.mjs";
 import { all, waitUntil } from "./support.mjs";
 
 const part = process.argv[2];
-const messages = ["primary", "two\n\n  lines\n", "x".repeat(1000)];
-// The server behind the proxy would take this string for a report of v0.8.
-if (part !== "earlier") messages.push("exit 1\n    at main (tool.js:1:2)");
+const messages = ["primary", "two\n\n  lines\n", "x".repeat(1000), "exit 1\n    at main (tool.js:1:2)"];
 const net = connect();
 await net.createCollection("queue", part);
 await net.createCollection("log", part + "-log");

@@ -7,9 +7,7 @@ import mosaik
 from support import equal, wait_until
 
 part = sys.argv[1]
-messages = ["primary", "two\n\n  lines", "x" * 1000]
-if part != "earlier":  # The server behind the proxy would take this string for a report of v0.8.
-    messages.append("exit 1\n    at main (tool.js:1:2)")
+messages = ["primary", "two\n\n  lines", "x" * 1000, "exit 1\n    at main (tool.js:1:2)"]
 net = mosaik.connect()
 net.create_collection("queue", part)
 net.create_collection("log", part + "-log")

@@ -97,13 +97,13 @@ async def late_poll() -> None:
 
 
 async def canceled_before_poll() -> None:
-    """A waiter that is canceled during the client's first request has nothing to withdraw."""
+    """A waiter that is canceled during the probe of its path has nothing to withdraw."""
     cluster = net._transport.cluster
     with mock.patch.object(cluster, "exchange", wraps=cluster.exchange) as exchange:
-        waiter = start(use(key_lock("k")))
+        waiter = start(use(net.keyed_lock("a/b", "k")))
         await asyncio.sleep(0)
         await cancel(waiter)
-    equal([call.args[2] for call in exchange.call_args_list], ["about"])
+    equal([call.args[2] for call in exchange.call_args_list], ["maps%2Fprobe?limit=0"])
 
 
 async def shared_lock_object() -> None:

@@ -1,6 +1,6 @@
 // The stage of features_test.go.
 import assert from "node:assert/strict";
-import { connect, MosaikError, withBatch } from "./mosaik.mjs";
+import { connect, MosaikError } from "./mosaik.mjs";
 import { all, equal } from "./support.mjs";
 
 const net = connect();
@@ -16,19 +16,18 @@ const batches = [];
 /** @type {Parameters<typeof cursor.run>[0]} */
 async function split(batch) {
   const output = batch.flatMap((line) => line.value.split(" "));
-  await withBatch(words, "split", batch).appendBatch(output);
+  await batch.step(words, "words").appendBatch(output);
   if (failures.length) throw failures.pop();
-  await withBatch(counts, "split", batch).txn({ add: { lines: batch.length, words: output.length } });
+  await batch.step(counts, "counts").txn({ add: { lines: batch.length, words: output.length } });
   batches.push(batch.map((line) => line.offset));
-  if (batches.length === 2) await cursor.seek(2);
-  if (batches.length === 3) setTimeout(() => lines.append("end"), 200); // usually while the stage waits
-  if (batches.length === 4) setTimeout(() => stop.abort(), 200);
+  if (batches.length === 2) setTimeout(() => lines.append("end"), 200); // usually while the stage waits
+  if (batches.length === 3) setTimeout(() => stop.abort(), 200);
 }
 
 await lines.appendBatch(["to be", "or", "not to", "be"]);
 await assert.rejects(cursor.run(split, { batchSize: 2 }), /crash/);
 await cursor.run(split, { signal: stop.signal });
-equal(batches, [[1, 2], [3, 4], [2, 3, 4], [5]]);
+equal(batches, [[1, 2], [3, 4], [5]]);
 equal((await all(words.read())).map((item) => item.value).join(" "), "to be or not to be end");
 equal(Object.fromEntries(await all(counts.items())), { lines: 5, words: 7 });
 const { lag, reader } = await cursor.info();
@@ -39,22 +38,20 @@ await net.createCollection("log", "js-twice");
 await lines.appendBatch(["a", "b"]);
 const out = net.log("js-twice");
 /** @type {Parameters<typeof cursor.run>[0]} */
-const loop = (batch) =>
-  Promise.allSettled(batch.map((line) => withBatch(net.log("js-twice"), "loop", batch).append(line.value)));
+const loop = (batch) => Promise.allSettled(batch.map((line) => batch.step(out, "loop").append(line.value)));
 for (let run = 0; run < 2; run++) {
   await assert.rejects(cursor.run(loop, { signal: AbortSignal.timeout(30_000) }), {
     code: "invalid_argument",
     effect: "none",
-    message: /another source name/,
+    message: /other names/,
   });
   equal((await cursor.info()).lag, 2);
 }
 const done = new AbortController();
 await cursor.run(
   async (batch) => {
-    equal(await withBatch(out, "each", batch).appendIf(99, ["never"]), undefined); // a failed write does not count
-    for (const line of batch) await withBatch(out, "each", [line]).append(line.value);
-    await withBatch(out, "other", batch).append("end");
+    for (const line of batch) await batch.step(out, `each ${line.offset}`).append(line.value);
+    await batch.step(out, "other").append("end");
     done.abort();
   },
   { signal: done.signal },

@@ -19,18 +19,16 @@ def blocking() -> None:
     stop, batches = threading.Event(), []
     failures: list[Exception] = [KeyError("crash"), mosaik.Error("unavailable", "an outage")]
 
-    def split(batch: list[mosaik.LogItem]) -> None:
+    def split(batch: mosaik.Batch) -> None:
         output = [word for line in batch for word in line.value.split()]
-        mosaik.with_batch(words, "split", batch).append_batch(output)
+        batch.step(words, "words").append_batch(output)
         if failures:
             raise failures.pop()
-        mosaik.with_batch(counts, "split", batch).txn(add=collections.Counter(output))
+        batch.step(counts, "counts").txn(add=collections.Counter(output))
         batches.append([line.offset for line in batch])
         if len(batches) == 2:
-            lines.cursor("split").seek(2)
-        elif len(batches) == 3:
             threading.Timer(0.2, lines.append, ["end"]).start()  # usually while the stage waits
-        elif len(batches) == 4:
+        elif len(batches) == 3:
             stop.set()
 
     lines.append_batch(["to be", "or", "not to", "be"])
@@ -38,7 +36,7 @@ def blocking() -> None:
         lines.cursor("split").run(split, batch_size=2)
     except KeyError:
         lines.cursor("split").run(split, stop=stop)
-    equal(batches, [[1, 2], [3, 4], [2, 3, 4], [5]])
+    equal(batches, [[1, 2], [3, 4], [5]])
     equal(" ".join(item.value for item in words.read()), "to be or not to be end")
     equal(dict(counts.items()), {"to": 2, "be": 2, "or": 1, "not": 1, "end": 1})
     equal([lines.cursor("split").info()[field] for field in ("lag", "reader")], [0, ""])
@@ -49,8 +47,8 @@ def aio() -> None:
         client, stop = mosaik.connect_async(), asyncio.Event()
         lines, copies = client.log("aio-lines"), client.log("aio-copies")
 
-        async def copy(batch: list[mosaik.LogItem]) -> None:
-            await mosaik.with_batch(copies, "copy", batch).append_batch([line.value for line in batch])
+        async def copy(batch: mosaik.Batch) -> None:
+            await batch.step(copies, "copy").append_batch([line.value for line in batch])
             asyncio.get_running_loop().call_later(0.2, stop.set)  # usually while the stage waits
 
         await lines.append_batch([1, 2])
@@ -69,23 +67,22 @@ def second_write() -> None:
     lines, out, stop = net.log("twice-in"), net.log("twice-out"), threading.Event()
     cursor = lines.cursor("copy")
 
-    def loop(batch: list[mosaik.LogItem]) -> None:
+    def loop(batch: mosaik.Batch) -> None:
         for line in batch:
             with contextlib.suppress(mosaik.Error):
-                mosaik.with_batch(net.log("twice-out"), "loop", batch).append(line.value)
+                batch.step(out, "loop").append(line.value)
         stop.set()
 
-    def each(batch: list[mosaik.LogItem]) -> None:
-        equal(mosaik.with_batch(out, "each", batch).append_if(99, ["never"]), None)  # a failed write does not count
+    def each(batch: mosaik.Batch) -> None:
         for line in batch:
-            mosaik.with_batch(out, "each", [line]).append(line.value)
-        mosaik.with_batch(out, "other", batch).append("end")
+            batch.step(out, f"each {line.offset}").append(line.value)
+        batch.step(out, "other").append("end")
         stop.set()
 
     lines.append_batch(["a", "b"])
     for _ in range(2):  # The first write is new in one run, and a duplicate in the next.
         error = fails("invalid_argument", "none", "", lambda: cursor.run(loop, stop=stop))
-        assert "another source name" in error.message, error
+        assert "other names" in error.message, error
         equal(cursor.info()["lag"], 2)
         stop.clear()
     cursor.run(each, stop=stop)

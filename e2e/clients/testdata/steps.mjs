@@ -62,8 +62,6 @@ const scenarios = {
       await runUntil(source, processes, async () => (await sums.get("billed")) === number);
     }
     await fails("failed_precondition", "none", "", () => latest.step(sums, "late").add("paid"));
-    await latest.exactlyOnce(sums, "transfer").add("a");
-    await assert.rejects(latest.exactlyOnce(sums, "transfer").add("b"), StepReusedError);
     for (const processes of [undefined, 1]) {
       await workers.seek(1);
       await runUntil(workers, processes, async () => (await all(workers.failed()))[0]?.attempts === 1);
@@ -152,17 +150,6 @@ const scenarios = {
     await source.runPool(mark, { signal: stop.signal });
     equal([results, await all(source.items()), warnings.length], [[1, 1, 1, 1], [], 1]);
     assert.match(warnings[0], /has repeated the step "ann" of job seven/);
-  },
-
-  async pending() {
-    const source = net.queue("work");
-    await source.setPolicy({ maxAttempts: 1 });
-    const settled = async () => (await all(source.items())).every((job) => ["delayed", "failed"].includes(job.state));
-    for (const processes of [undefined, 1]) {
-      await source.push("order", { key: "seven" });
-      await runUntil(source, processes, settled);
-      assert.notEqual((await all(source.items()))[0].state, "failed");
-    }
   },
 
   async hedged() {

@@ -77,7 +77,7 @@ def jobs() -> None:
     with take() as first:
         first.step(sums, "a").add("items")
     fails("failed_precondition", "none", "", lambda: first.step(sums, "late").add("items"))
-    fails("invalid_argument", "none", "", lambda: once(lambda job: [job.exactly_once(sums, "t").add(k) for k in "ab"]))
+    fails("invalid_argument", "none", "", lambda: once(lambda job: [job.step(sums, "t").add(k) for k in "ab"]))
     once(lambda job: job.step(sums, "a").add("items"))
     workers.seek(1)
     error = fails("aborted", "none", "", lambda: once(lambda job: job.step(sums, "a").add("items")))
@@ -202,22 +202,6 @@ def repeated() -> None:
     equal(list(source.items()), [])
     equal(warnings.getvalue().count("has repeated the step"), 1)
     assert "step 'ann' of job seven" in warnings.getvalue()
-
-
-class Settled:
-    """Stops a pool when its job is delayed or has failed."""
-
-    def is_set(self) -> bool:
-        return all(job["state"] in ("delayed", "failed") for job in net.queue("work").items())
-
-
-def pending() -> None:
-    source = net.queue("work")
-    source.set_policy(mosaik.JobPolicy(max_attempts=1))
-    for processes in (None, 1):
-        source.push("order", "seven")
-        source.run_pool(change, stop=Settled(), processes=processes)
-        equal([job["state"] == "failed" for job in source.items()], [False])
 
 
 def hedged() -> None:

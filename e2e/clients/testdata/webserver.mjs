@@ -83,12 +83,8 @@ const scenarios = {
     const event = { Nanos: 1_700_000_000_123_456_800 };
     for (const name of ["values", "typed"]) await net.map(name).put("event", event);
 
-    // An earlier release rejects the exponent for an integer type.
-    const original = fetch;
-    globalThis.fetch = (target, request) => original(target, { ...request, body: request.body?.replace("e0", "e-30") });
-    await net.map("typed").put("earlier", event);
     await net.map("typed").putLeased("leased", event, 60_000);
-    for (const key of ["earlier", "leased"]) equal(await net.map("typed").get(key), { Nanos: 1700000000123456800n });
+    for (const key of ["event", "leased"]) equal(await net.map("typed").get(key), { Nanos: 1700000000123456800n });
     await fails("invalid_argument", "none", "Nanos", () => net.map("typed").put("overflow", { Nanos: 1e20 }));
   },
 

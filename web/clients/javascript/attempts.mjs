@@ -7,7 +7,7 @@
 // A large request is also silent while it crosses a slow link, and the buffers of sockets and proxies hide its progress.
 // So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 
-import { decoded, durationText, encoded, queryText, withoutExponents } from "./encoding.mjs";
+import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
 import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError, withUnknownEffect } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
@@ -55,7 +55,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
  * @property {number} [downloadTimeout] replaces a shorter timeout once a large response is arriving
  * @property {number} [hedgeAfter] the minimum hedge delay
- * @property {Record<string, any>} [optional] parameters that earlier releases reject
+ * @property {Record<string, any>} [optional] parameters that are dropped if a server rejects them
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
@@ -79,7 +79,6 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
  * @property {string[]} optional the optional parameters that it has
- * @property {string | undefined} body
  * @property {string} token
  * @property {boolean} first
  * @property {number} uploadUntil until when a slow upload can explain its silence
@@ -108,6 +107,7 @@ export class Attempts {
   #body;
   #size; // of the body
   #key;
+  /** @type {Record<string, any>} */
   #optional;
   #heartbeat;
   #isPoll;
@@ -160,10 +160,8 @@ export class Attempts {
     this.#body = request.json ?? ("body" in request ? encoded(request.body) : undefined);
     this.#size = this.#body?.length ?? 0;
     queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
-    /** @type {Record<string, any>} */
-    const optional = cluster.legacy ? {} : { ...request.optional };
-    this.#optional = optional;
-    this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
+    this.#optional = { ...request.optional };
+    this.#heartbeat = request.heartbeat || this.#pinned;
     this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
     this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
     const movable = this.#write && !this.#pinned && this.#delivery !== "once"; // Others need a live server.
@@ -345,7 +343,6 @@ export class Attempts {
       started,
       pin,
       optional: Object.keys(this.#optional),
-      body: this.#body,
       token: this.#cluster.token.value,
       first: this.#count === 1,
       uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
@@ -426,11 +423,11 @@ export class Attempts {
     if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(this.#interval);
     if (this.#body !== undefined) {
       headers["Content-Type"] = "application/json";
-      if (!this.#cluster.legacy) headers["Mosaik-Values"] = "json";
+      headers["Mosaik-Values"] = "json";
     }
     const where = this.#key.inSlot ? "slot" : "replicated";
     if (this.#key.text) headers["Idempotency-Key"] = this.#key.text;
-    // If the server is not known yet, its rejection identifies it. An earlier release rejects "any" as another server.
+    // If the server is not known yet, its rejection identifies it.
     if (this.#pinned) headers["Mosaik-Server"] = this.#pin || "unknown";
     else if (this.#key.text) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": where });
     return headers;
@@ -480,7 +477,7 @@ export class Attempts {
       http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
-        body: attempt.body,
+        body: this.#body,
         signal: controller.signal,
         onHandshake: () => this.#postponeHedge(attempt),
       });
@@ -566,17 +563,13 @@ export class Attempts {
    * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
    * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
    */
-  #failed({ server, pin, optional, body, token }, responder, error, recorded) {
+  #failed({ server, pin, optional, token }, responder, error, recorded) {
     if (this.#key.inSlot && error.field === "Mosaik-Idempotency") return this.#slotRejected(server, error, recorded);
-    if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
+    if (this.#pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return this.#misdirected(server, responder, error);
     }
-    const rejected = error.status === 400 && error.effect === "none" && !recorded;
-    const plainBody = rejected && body ? withoutExponents(body) : body;
-    if ((error.status === 400 && optional.includes(error.field)) || plainBody !== body) {
-      // An earlier release may accept the request in its earlier form.
-      if (optional.includes(error.field)) delete this.#optional[error.field];
-      else this.#body = plainBody;
+    if (error.status === 400 && optional.includes(error.field)) {
+      delete this.#optional[error.field];
       this.#index = this.#cluster.servers.indexOf(server);
       this.#nextAt = performance.now();
       return;
@@ -632,8 +625,6 @@ export class Attempts {
    * @param {Server} server @param {MosaikError} error @param {boolean} [spent] no attempt with the slot can take effect
    */
   #slotRejected(server, error, spent) {
-    const earlierRelease = error.status === 400;
-    if (earlierRelease) Object.assign(this.#cluster, { slots: false, probeAt: performance.now() + 60_000 });
     this.#slotRejections++; // A load balancer may have hidden an attempt, so one rejection proves nothing.
     const exhausted = this.#slotRejections >= maxSlotRejections;
     if (!spent) this.#key.discardSlot();
@@ -662,14 +653,8 @@ export class Attempts {
    */
   #misdirected(server, responder, error) {
     this.#rejections++;
-    if (!this.#pinned) {
-      Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
-      this.#mustPin = !this.#mayBeApplied();
-      this.#cluster.prefer(server);
-    } else if (this.#rejections > 1 && !this.#uncertain) {
-      server.balanced = true; // A restart explains only one rejection.
-    }
-    if (this.#mustPin || this.#rejections >= maxRejections) return this.#finish(error);
+    if (this.#rejections > 1 && !this.#uncertain) server.balanced = true; // A restart explains only one rejection.
+    if (this.#rejections >= maxRejections) return this.#finish(error);
     // Behind a load balancer, switching on every rejection could chase the rotation forever.
     if (this.#canRepin() && (!server.balanced || !this.#pin || this.#rejections % 5 === 0)) this.#pin = responder;
     // If no time is left for another attempt, the reason of the previous server explains the failure.

@@ -140,7 +140,7 @@ export class JobBatcher {
           signal: finished.length > 0 ? undefined : this.#draining,
           linger: this.#transport.withdrawTimeout(),
           onProgress,
-          // Another server may return the claims, for example if this one runs an earlier release.
+          // Another server may return the claims that an attempt without a response has made.
           affinity: rejections > 0 ? { server: rejections % this.#transport.cluster.servers.length } : undefined,
         });
         if (count > 0) this.backlog = value.ready;

@@ -92,8 +92,7 @@ function runChild(process, require, load) {
       if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
       if (e?.name === "StepReusedError" && e._body?.permanent) kinds.push("PermanentError");
       const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
-      const formatPending = [e, e?.cause].some((x) => x?._body?.format_pending === true);
-      return { kind, delay: Number(e?.delay ?? 0), formatPending, text, stack: require("util").inspect(e) };
+      return { kind, delay: Number(e?.delay ?? 0), text, stack: require("util").inspect(e) };
     } catch {
       return { text, stack: text };
     }
@@ -143,7 +142,7 @@ function runChild(process, require, load) {
     const flushAndExit = () => process.stdout.write("", () => process.stderr.write("", () => process.exit()));
     require("timers").setTimeout(flushAndExit, exitDelay).unref();
   };
-  const run = async (/** @type {any} */ { job, methods, query, identity, keepsResult }) => {
+  const run = async (/** @type {any} */ { job, methods, query, keepsResult }) => {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
@@ -157,11 +156,7 @@ function runChild(process, require, load) {
       });
     define("step", (/** @type {any} */ target, /** @type {string} */ step) => {
       checkStep(target, step);
-      return target._forItem({ ...query, step }, undefined, steps);
-    });
-    define("exactlyOnce", (/** @type {any} */ target, /** @type {string} */ step) => {
-      if (identity) return target._forItem({ item: identity, step }, undefined, steps);
-      throw Object.assign(new Error("the job has no identity"), { code: "failed_precondition", effect: "none" });
+      return target._forStep({ ...query, step }, steps);
     });
     let value;
     try {

@@ -73,10 +73,6 @@ export class Cluster {
     this.limits = limitsOf(this.servers.map((server) => server.url));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
-    this.legacy = false; // a server runs a release without replicated idempotency keys
-    this.slots = false; // the servers record slots in collections
-    this.waitsForItems = false; // a read of a log accepts the parameter wait
-    this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
   }
@@ -108,11 +104,10 @@ export class Cluster {
   }
 
   /**
-   * Return what the writes that can share a slot have in common, or "" if a write must not use a slot.
+   * Return what the writes that can share a slot have in common.
    * @param {string} path @param {boolean} pinned
    */
   slotScope(path, pinned) {
-    if (this.legacy || !(pinned || this.slots)) return "";
     return [this.servers[0].url, pinned, ...path.split("/", 2)].join(" ");
   }
 

@@ -5,13 +5,13 @@ import { invalid, isConflict, isMissing, MosaikError, warnUnknownOptions } from 
 import { subscribe } from "./events.mjs";
 import { withLease } from "./leases.mjs";
 import { interruptible, signalOf } from "./signals.mjs";
-import { ItemTransport } from "./transport.mjs";
+import { StepTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Event, FollowOptions } from "./events.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
-/** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
+/** @import { StepQuery, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
@@ -49,11 +49,11 @@ export class Collection {
   }
 
   /**
-   * Implement steps, Job.exactlyOnce and withBatch.
-   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {this}
+   * Return a copy whose write is a step.
+   * @param {StepQuery} query @param {StepUses} steps @returns {this}
    */
-  _forItem(query, reserve, steps) {
-    const _transport = new ItemTransport(this._transport.cluster, query, reserve, steps);
+  _forStep(query, steps) {
+    const _transport = new StepTransport(this._transport.cluster, query, steps);
     return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
   }
 
@@ -79,15 +79,9 @@ export class Collection {
 
   /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
   async *_pages(part, { strong = true, signal, ...query }) {
-    const read = () =>
-      this._transport.ask({ method: "GET", path: this._path, query: { ...query, strong: `${strong}` }, signal });
     do {
-      const page = await read().catch((e) => {
-        const position = /^(\d+)\./.exec(query.after ?? "")?.[1];
-        if (!(e instanceof MosaikError && e.field === "after" && position)) throw e;
-        query.after = position; // The listing has reached a server of an earlier release.
-        return read();
-      });
+      const request = { method: "GET", path: this._path, query: { ...query, strong: `${strong}` }, signal };
+      const page = await this._transport.ask(request);
       yield* page[part];
       query.after = page.cursor ?? page.next;
     } while (query.after !== undefined);
@@ -292,7 +286,7 @@ export class MosaikMap extends Collection {
       throw invalid(name, `txn has no option ${name}; use expect, absent, add, put, delete, ttl and signal`);
     const body = {
       if: [...txnEntries("expect", expect), ...absent.map((key) => ({ key: identifier("key", key), absent: true }))],
-      ...(add && { add: txnEntries("add", add).map(({ key, value }) => ({ key, value: exactInteger(value) })) }), // Earlier releases reject the field.
+      add: txnEntries("add", add ?? []).map(({ key, value }) => ({ key, value: exactInteger(value) })),
       put: txnEntries("put", put).map((entry) => ((ttl ?? 0) === 0 ? entry : { ...entry, ttl: durationText(ttl) })),
       delete: deleted.map((key) => identifier("key", key)),
     };

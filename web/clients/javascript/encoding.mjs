@@ -32,9 +32,6 @@ export function encoded(value, exponents = true) {
   return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+(?:e0)?)"`, "g"), "$1") : text;
 }
 
-/** Remove the exponents that encoded has added. Earlier releases reject them for integer types. @param {string} text */
-export const withoutExponents = (text) => text.replace(scalarPattern, (part) => part.replace(/^(-?\d+)e0$/, "$1"));
-
 /** Return a key, a priority or an amount in the form in which a whole number is an exact integer. @param {any} value */
 export const exactInteger = (value) => (isLargeWhole(value) ? BigInt(String(value)) : value);
 

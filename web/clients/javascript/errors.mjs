@@ -124,7 +124,6 @@ export function logFailure(subject, error) {
 export function examinable(error) {
   try {
     isPermanent(error);
-    isFormatPending(error);
     return error;
   } catch {
     return withoutStack(new Error(errorMessage(error) || "the handler threw a value that cannot be examined"));
@@ -165,7 +164,7 @@ export const isMissing = (e) => e instanceof MosaikError && e.status === 404 && 
 
 /**
  * Report whether a 404 may be caused by an outage: the server sees no node with the collection, or a proxy has no
- * server. Earlier releases distinguish the first case from a deleted collection only in the message.
+ * server. Only the message distinguishes the first case from a deleted collection.
  * @param {MosaikError} e
  */
 export const mayBeOutage = (e) => e.status === 404 && (!e._body.code || e.message.startsWith("no node has "));
@@ -181,9 +180,6 @@ export const isPermanent = (e) =>
   e instanceof PermanentError ||
   (e instanceof StepReusedError && e._body.permanent === true) ||
   [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
-
-/** Report whether a handler's exception comes from a step that waits for an unreachable member. @param {any} e */
-export const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pending === true);
 
 /** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);

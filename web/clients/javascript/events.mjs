@@ -9,12 +9,10 @@ import { Backoff, sleep, watchdog } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
-const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
 const maxReconnects = 20; // to reach a certain server through a load balancer
 const maxFailover = 1500; // without a connection, after which a subscription is offline, unless the link is slow
 const minReconnectTime = 100;
 const maxElection = 500; // how long an "offline" from a server is held back, because "online" may follow
-const catchUpTime = 1000; // of waiting for events, after which a connection to an earlier release counts as current
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -146,12 +144,11 @@ export async function* resumableEvents(transport, path, query, signal, outages) 
       continue;
     }
     const { server, controller } = response.attempt;
-    const heartbeats = response.http.header("mosaik-heartbeat") !== "";
-    const silence = heartbeats ? maxSilence + cluster.link.allowance() : legacySilence;
+    const silence = maxSilence + cluster.link.allowance();
     const connected = performance.now();
     let reason = `${server.url} closed the connection`;
     try {
-      if (heartbeats) yield { kind: "connected" };
+      yield { kind: "connected" };
       const events = readEvents(response, silence, signal, outages !== undefined);
       for await (const fields of events) {
         const event = parse(fields);
@@ -167,7 +164,7 @@ export async function* resumableEvents(transport, path, query, signal, outages) 
     if (signal?.aborted) return;
     const allowance = cluster.link.allowance();
     // After an end, a timeout would lose the items that only the previous server has.
-    if (heartbeats) outages?.lost(ended ? maxSilence + allowance : Math.max(maxFailover, allowance));
+    outages?.lost(ended ? maxSilence + allowance : Math.max(maxFailover, allowance));
     if (cluster.servers[cluster.current] === server) {
       cluster.current = (cluster.current + 1) % cluster.servers.length;
       cluster.respondedAt = -Infinity;
@@ -189,10 +186,6 @@ class Availability {
   #loading = new Set();
   /** @type {Map<string, {due: number, why?: string}>} by collection, the "offline" that is held back */
   #held = new Map();
-  #hasHeartbeats = false; // items arrive regularly, so an event can be held back
-  #isExact = false; // the server reports when the subscriber has caught up; earlier releases do not
-  #waited = 0; // for the events of the current catch-up; excludes the time spent in the caller
-  #waitingSince = 0;
 
   /** @param {string[]} of @param {boolean} changes @param {boolean} always the option availability */
   constructor(of, changes, always) {
@@ -215,28 +208,22 @@ class Availability {
    */
   *events(event) {
     const { kind, of, why, text } = event;
-    this.#waited += performance.now() - this.#waitingSince;
     if (kind === "connected") {
-      [this.#recovering, this.#waited] = [new Set(this.#offline), 0];
+      this.#recovering = new Set(this.#offline);
       this.#held.clear();
-      [this.#hasHeartbeats, this.#isExact] = [true, false];
-    } else if (text === "catching up") {
-      this.#isExact = true;
     } else if (kind === "unreachable") {
       this.reportAt = Infinity;
       this.#recovering.clear();
       for (const path of [...this.#reported, ...this.#held.keys()]) this.#held.set(path, { due: 0, why });
-    } else {
+    } else if (text !== "catching up") {
+      // That comment does not prove that the server has a quorum.
       if (kind === "offline" && this.collections.includes(of)) {
-        const due = this.#hasHeartbeats ? Math.min(performance.now() + maxElection, this.reportAt) : 0;
+        const due = Math.min(performance.now() + maxElection, this.reportAt);
         this.#recovering.delete(of);
         if (!this.#held.has(of)) this.#held.set(of, { due, why });
       } else if (kind === "online" && this.collections.includes(of)) {
         this.#held.delete(of);
-        if (this.#offline.has(of)) {
-          this.#recovering.add(of);
-          this.#waited = 0;
-        }
+        if (this.#offline.has(of)) this.#recovering.add(of);
       } else if (kind !== "comment") {
         if (kind === "reset") this.#loading.add(of);
         else if (kind === "ready") this.#loading.delete(of);
@@ -256,14 +243,11 @@ class Availability {
       this.#offline.delete(path);
       yield { of: path, kind: "online" };
     }
-    this.#waitingSince = performance.now();
   }
 
   /** Report whether an item shows that the missed changes have arrived. @param {Event & {text?: string}} event */
   #isCurrent({ kind, of, text }) {
-    if (this.#isExact || !this.#hasHeartbeats)
-      return text === "caught up" || (kind === "online" && this.#recovering.has(of));
-    return kind === "comment" || this.#waited >= catchUpTime;
+    return text === "caught up" || (kind === "online" && this.#recovering.has(of));
   }
 }
 

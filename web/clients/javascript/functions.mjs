@@ -111,8 +111,6 @@ async function sendResult(claim, name, body) {
   try {
     await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration, extensible: true });
   } catch (e) {
-    // A server of an earlier release reports the same outcome when the lease expires.
-    if (e instanceof MosaikError && e.status === 400 && body.interrupted) return;
     if (e instanceof MosaikError && [400, 413].includes(e.status) && body.error?.code !== "internal") {
       const message = `the function's result was rejected: ${e.message}`;
       return sendResult(claim, name, { error: { code: "internal", message } });

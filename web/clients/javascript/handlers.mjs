@@ -18,8 +18,8 @@ export function checkReturned(value) {
 /** Throw unless these are valid arguments of step. @param {any} target @param {any} name */
 export function checkStep(target, name) {
   let problem = "";
-  if (name?._forItem && !target?._forItem) problem = "the arguments are swapped";
-  else if (typeof target?._forItem !== "function") problem = "the target must be a collection or a log";
+  if (name?._forStep && !target?._forStep) problem = "the arguments are swapped";
+  else if (typeof target?._forStep !== "function") problem = "the target must be a collection or a log";
   else if (typeof name !== "string" || !name) problem = "the name must be a string that is not empty";
   if (problem) throw new TypeError(`step(target, name): ${problem}, as in step(net.map("fees"), "fee")`);
 }

@@ -31,7 +31,6 @@ import {
 import { Queue } from "./jobs.mjs";
 import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
-import { withBatch } from "./stage.mjs";
 
 export {
   AlreadyFinishedError,
@@ -53,6 +52,5 @@ export {
   StepReusedError,
   Stream,
   TrimmedError,
-  withBatch,
   Workers,
 };

@@ -203,16 +203,10 @@ const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time,
  */
 function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", traceback, trace = {} } = grant;
-  /** @type {Job["exactlyOnce"]} */
-  const exactlyOnce = (target, step) => {
-    if (grant.identity) return target._forItem({ item: grant.identity, step }, undefined, steps);
-    const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
-    throw new MosaikError(0, { code: "failed_precondition", message });
-  };
   /** @type {Job["step"]} */
   const step = (target, name) => {
     checkStep(target, name);
-    return target._forItem({ ...stepQuery(claim, grant), step: name }, undefined, steps);
+    return target._forStep({ ...stepQuery(claim, grant), step: name }, steps);
   };
   const id = async () =>
     (await claim.ask("stable-id", { query: { item_time: grant.time }, delivery: "repeatable" })).stable_id;
@@ -220,7 +214,6 @@ function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   // The methods are not enumerable, so that a job can be copied and compared as data.
   Object.defineProperty(job, "step", { value: step, writable: true, configurable: true });
   Object.defineProperty(job, "id", { value: id, writable: true, configurable: true });
-  Object.defineProperty(job, "exactlyOnce", { value: exactlyOnce, writable: true, configurable: true });
   Object.defineProperty(job, "doneAndEnqueue", { value: doneAndEnqueue, writable: true, configurable: true });
   Object.defineProperty(job, controllerKey, { value: controller });
   return /** @type {Job} */ (Object.defineProperty(job, "signal", lazySignal));

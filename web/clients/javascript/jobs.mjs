@@ -36,11 +36,6 @@ import { signalOf } from "./signals.mjs";
  * @property {Step} step returns a collection or a log for one write, which happens once for this job
  * @property {() => Promise<string>} id requests an ID that is the same in all attempts and differs for every other job, even
  *   one with the same key. Use it as the idempotency key for an external API.
- * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
- *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
- *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   A different second write throws StepReusedError.
- *   Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
  * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.

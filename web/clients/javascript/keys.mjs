@@ -38,13 +38,13 @@ export class WriteKey {
   }
 
   /**
-   * Choose the key unless it is already chosen. It names a slot of the scope unless that is empty.
+   * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
    * @param {string} scope
    */
   async assign(scope) {
     if (this.text) return;
     this.text = await randomKey();
-    if (!scope || !this.#mayUseSlot) return;
+    if (!this.#mayUseSlot) return;
     this.#slot = await takeSlot(scope);
     this.#slot.sequence++;
     this.text = `mosaik-slot.${this.#slot.name}.${this.#slot.sequence}.${this.text.slice(0, 16)}`;

@@ -12,7 +12,7 @@ import { checkCallable } from "./pool.mjs";
 import { interruptible, onAbort, signalOf, unlessAborted } from "./signals.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
-import { ItemTransport, PoolTransport } from "./transport.mjs";
+import { StepTransport, PoolTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
@@ -20,7 +20,7 @@ import { ItemTransport, PoolTransport } from "./transport.mjs";
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
-/** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
+/** @import { StepQuery, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
@@ -88,11 +88,11 @@ export class Log {
   }
 
   /**
-   * Implement steps, Job.exactlyOnce and withBatch.
-   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log<T>}
+   * Return a copy whose write is a step.
+   * @param {StepQuery} query @param {StepUses} steps @returns {Log<T>}
    */
-  _forItem(query, reserve, steps) {
-    return new Log(new ItemTransport(this.#transport.cluster, query, reserve, steps), this.name);
+  _forStep(query, steps) {
+    return new Log(new StepTransport(this.#transport.cluster, query, steps), this.name);
   }
 
   /** Append an item. @param {T} value @param {AppendOptions} [options] */
@@ -130,7 +130,7 @@ export class Log {
     const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
     const own = identifier("sequence", sequence ?? "").toString();
     const earlier = identifier("previous", previous || "").toString();
-    const hasIdentity = transport instanceof ItemTransport || source || own || earlier;
+    const hasIdentity = transport.isStep || source || own || earlier;
     try {
       if (!hasIdentity && !condition.if_next) {
         const json = encoded([...values]);
@@ -210,11 +210,9 @@ export class Log {
       /** @type {LogItem[]} */
       let items;
       try {
-        const query = { from, limit: String(limit) };
+        const query = { from, limit: String(limit), wait };
         const path = this.#path + "/items";
-        const waiting = wait
-          ? { wait, optional: { wait }, timeout: wait + this.#transport.timeout, extensible: true }
-          : {};
+        const waiting = wait ? { wait, timeout: wait + this.#transport.timeout, extensible: true } : {};
         ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none", ...waiting }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
@@ -225,7 +223,7 @@ export class Log {
       const unreadable = items.findIndex((item) => item.error);
       if (unreadable === 0) throw new MosaikError(0, { code: "failed_precondition", message: items[0].error });
       if (items.length) return unreadable < 0 ? items : items.slice(0, unreadable);
-      wait = !wait && this.#transport.cluster.waitsForItems ? itemWait : 0;
+      wait = wait ? 0 : itemWait;
       if (!wait) for await (const _ of this.tail({ start: from, signal })) break;
     }
   }
@@ -390,8 +388,7 @@ export class Cursor extends Consumer {
    * Items are processed at least once; batch.step writes their output exactly once. If handler throws a MosaikError because
    * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
    * the batch is split, unless a step may have an outcome for it. Such a batch keeps its bounds for every batchSize. Any
-   * other exception ends run without a commit. So does a reused step or a second write with withBatch for the same items,
-   * even if handler catches its error.
+   * other exception ends run without a commit. So does a reused step, even if handler catches its error.
    *
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.

@@ -272,8 +272,7 @@ export class Network {
    * the generator's method return or a permanent error stops it.
    *
    * Without the option changes, or with availability, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
-   * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
-   * can precede some of them.
+   * longer on a slow link. It yields "online" after the missed changes.
    *
    * @param {string | string[]} of @param {FollowOptions} [options]
    */

@@ -162,10 +162,10 @@ function inheritedFlags(flags) {
 }
 
 /**
- * @param {{kind?: string, delay?: number, formatPending?: boolean, text: string, stack?: string}} failure
+ * @param {{kind?: string, delay?: number, text: string, stack?: string}} failure
  *   text is from failureText
  */
-function restoreError({ kind, delay = 0, formatPending, text, stack = text }) {
+function restoreError({ kind, delay = 0, text, stack = text }) {
   if (kind === "Snooze") return new Snooze(delay);
   const [summary] = text.split("\n", 1);
   const error = kind ? new PermanentError(summary) : new Error(summary);
@@ -173,7 +173,6 @@ function restoreError({ kind, delay = 0, formatPending, text, stack = text }) {
     stack: { value: stack },
     toString: { value: () => summary },
     _failureText: { value: text },
-    _body: { value: { format_pending: formatPending } },
   });
 }
 
@@ -237,11 +236,7 @@ export class ProcessRunner {
     const methods = Object.getOwnPropertyNames(job).filter((name) => typeof job[name] === "function");
     for (const name of methods) delete data[name];
     child.jobs++;
-    return child.ask(
-      { job: data, methods, query, identity: grant.identity, keepsResult: grant.keeps_result },
-      signal,
-      job,
-    );
+    return child.ask({ job: data, methods, query, keepsResult: grant.keeps_result }, signal, job);
   }
 
   /** Stop the idle children now, and the others when they are released. */

@@ -4,7 +4,6 @@ import { decoded, encoded, plainText } from "./encoding.mjs";
 import {
   errorMessage,
   hasCode,
-  isFormatPending,
   isPermanent,
   logFailure,
   MosaikError,
@@ -18,8 +17,6 @@ import { randomKey } from "./platform.mjs";
 /** @import { Trace } from "./jobs.mjs" */
 /** @import { JobSpec } from "./jobspec.mjs" */
 /** @import { Claim } from "./leases.mjs" */
-
-const formatSnooze = 5000; // milliseconds by which a job is postponed if its step waits for a format
 
 /** A negative delay is due now. @param {number} delay */
 export const delayParameter = (delay) => (delay < 0 ? 0 : delay);
@@ -79,32 +76,20 @@ export async function succeedJob(claim, grant, result) {
 /** @param {Claim} claim @param {string} text a message, or the result of failureText @param {boolean} permanent */
 async function sendFailure(claim, text, permanent) {
   const [, message = text, traceback = ""] = /^(.*)\n\n(.*)$/s.exec(text) ?? [];
-  const send = (/** @type {unknown} */ body) =>
-    claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body });
-  await send({ message, traceback }).catch((e) => {
-    if (!hasCode(e, "invalid_argument")) throw e;
-    return send(message); // Earlier releases accept only a message.
-  });
+  await claim.ask("fail", { query: { permanent, backoff: !permanent }, body: { message, traceback } });
 }
 
 /**
- * Report what a handler has thrown. If that is not supported, release the job instead.
+ * Report what a handler has thrown. A Snooze with an invalid delay fails the attempt.
  * @param {Claim} claim @param {unknown} error @returns {Promise<void>}
  */
 export async function failJob(claim, error) {
-  const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
-  const permanent = isPermanent(error);
-  if (!permanent && isFormatPending(error)) return failJob(claim, new Snooze(formatSnooze));
+  if (!(error instanceof Snooze)) return sendFailure(claim, failureText(error), isPermanent(error));
   try {
-    if (error instanceof Snooze) await claim.ask("snooze", { query });
-    else await sendFailure(claim, failureText(error), permanent);
+    await claim.ask("snooze", { query: { delay: delayParameter(error.delay) } });
   } catch (e) {
-    if (error instanceof Snooze && hasCode(e, "invalid_argument")) {
-      logFailure("snoozing a job", e);
-      return failJob(claim, e);
-    }
-    if (!hasCode(e, "not_found", "failed_precondition")) throw e;
-    if (permanent) console.warn(`the job cannot become a dead letter and will be released: ${e}`);
-    await claim.ask("return", { query });
+    if (!hasCode(e, "invalid_argument")) throw e;
+    logFailure("snoozing a job", e);
+    await failJob(claim, e);
   }
 }

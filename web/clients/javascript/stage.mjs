@@ -1,14 +1,13 @@
 // Stages: a cursor that passes batches of items to a handler.
 
-import { hasCode, invalid, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
-import { checkReturned, checkStep } from "./handlers.mjs";
+import { hasCode, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
+import { checkStep } from "./handlers.mjs";
 import { withSteps } from "./steps.mjs";
 import { onAbort } from "./signals.mjs";
 import { Backoff, sleep } from "./timing.mjs";
 /** @import { Claim } from "./leases.mjs" */
 /** @import { LogItem } from "./log.mjs" */
 /** @import { Step, StepUses } from "./steps.mjs" */
-/** @import { ItemQuery, Reserve } from "./transport.mjs" */
 
 /**
  * @template [T=any]
@@ -28,82 +27,6 @@ import { Backoff, sleep } from "./timing.mjs";
  * @property {AbortSignal} [signal] stops the stage
  */
 
-/**
- * Return a collection or a log whose write holds the output of a batch, and takes effect once for each item, as in
- * withBatch(words, "splitter", lines).appendBatch(output).
- *
- * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
- * the items, the write fails with the code "aborted", and Cursor.run splits the batch.
- *
- * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
- *
- * @deprecated In the handler of Cursor.run, use batch.step. It does not recognize these writes, so let the cursor commit all
- *   items before you switch.
- * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
- * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
- */
-export function withBatch(target, source, items) {
-  if (!items.length) throw invalid("items", "a batch needs at least one item");
-  const ordered = [...items].sort((a, b) => (a.offset < b.offset ? -1 : 1)); // The handler may have reordered them.
-  const [first, last] = [ordered[0], ordered[ordered.length - 1]];
-  return target._forItem(
-    { source, first_offset: String(first.offset), last_offset: String(last.offset), last_time: last.time },
-    (url, path) => batchWrites.get(last)?.reserve(url, path.split("/", 2).join("/"), source, first.offset, last.offset),
-  );
-}
-
-/** @type {WeakMap<LogItem, BatchWrites>} for each item that a running handler has received */
-const batchWrites = new WeakMap();
-
-/**
- * The writes of withBatch during one call of a handler. A collection cannot tell a second write for the same items from a
- * repetition, and would drop it as a duplicate.
- */
-class BatchWrites {
-  /** @type {Map<string, Set<{first: number, last: number}>>} */
-  #reserved = new Map();
-  /** @type {MosaikError | undefined} */
-  #error;
-
-  /**
-   * Call a handler with a copy of a batch. If a write was rejected, throw its error at the end.
-   * @param {LogItem[]} batch @param {(items: LogItem[]) => unknown} handler
-   */
-  async track(batch, handler) {
-    const items = structuredClone(batch);
-    for (const item of items) batchWrites.set(item, this);
-    try {
-      checkReturned(await handler([...items]));
-    } catch (e) {
-      throw this.#error ?? e;
-    } finally {
-      for (const item of items) batchWrites.delete(item);
-    }
-    if (this.#error) throw this.#error;
-  }
-
-  /**
-   * Reserve the offsets of a write, and return a function that releases them. Throw if another write has any.
-   * @param {string} url @param {string} collection @param {string} source @param {number} first @param {number} last
-   */
-  reserve(url, collection, source, first, last) {
-    const target = JSON.stringify([url, collection, source]);
-    const reserved = this.#reserved.get(target) ?? new Set();
-    if ([...reserved].some((other) => other.first <= last && first <= other.last)) {
-      this.#error = invalid(
-        "",
-        `not applied: the handler has already written to ${collection} with the source "${source}" for these items; ` +
-          "that write counts for all of them, so a corrected handler must write the rest of this batch with another source name",
-      );
-      throw this.#error;
-    }
-    const offsets = { first, last };
-    this.#reserved.set(target, reserved.add(offsets));
-    return () => void reserved.delete(offsets);
-  }
-}
-
 /** Report whether a request has failed only because a server or a collection was unavailable. @param {unknown} e */
 export const isStageOutage = (e) => isTemporary(e) || (e instanceof MosaikError && e.effect === "unknown");
 
@@ -121,7 +44,7 @@ function batchOf(items, claim, steps) {
   /** @type {Step} */
   const step = (target, name) => {
     checkStep(target, name);
-    return target._forItem({ ...query, step: name }, undefined, steps);
+    return target._forStep({ ...query, step: name }, steps);
   };
   return /** @type {Batch} */ (Object.defineProperty(items, "step", { value: step }));
 }
@@ -153,9 +76,8 @@ export async function runBatches(claim, { from, pinned = [] }, nextBatch, handle
     /** @type {StepUses} */
     const steps = {};
     try {
-      await withSteps(steps, () =>
-        new BatchWrites().track(batch, (items) => handler(batchOf(items, claim, steps), { signal })),
-      );
+      const items = structuredClone(batch); // The handler may change them, and the batch may be repeated.
+      await withSteps(steps, () => handler(batchOf(items, claim, steps), { signal }));
       return true;
     } catch (e) {
       if (!(e instanceof MosaikError) || batch.length === 1 || !needsSplit(e)) throw e;

@@ -13,10 +13,10 @@ import {
 } from "./errors.mjs";
 import { checkReturned } from "./handlers.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
-/** @import { ItemQuery } from "./transport.mjs" */
+/** @import { StepQuery } from "./transport.mjs" */
 
 /**
- * @typedef {<T extends {_forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T}>(target: T, name: string) => T} Step
+ * @typedef {<T extends {_forStep(query: StepQuery, steps: StepUses): T}>(target: T, name: string) => T} Step
  *   Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  *   every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
  *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
@@ -54,22 +54,20 @@ export async function withSteps(steps, handler) {
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
  * @template {{value: any}} T
- * @param {StepUses} steps @param {ItemQuery} query @param {string} url @param {APIRequest} request
+ * @param {StepUses} steps @param {StepQuery} query @param {string} url @param {APIRequest} request
  * @param {(request: APIRequest) => Promise<T>} send
  */
 export async function useStep(steps, query, url, request, send) {
   const { method, path, headers = {} } = request;
-  const isStep = "claim" in query;
-  if (isStep && steps.ended) {
+  if (steps.ended) {
     throw new MosaikError(0, { code: "failed_precondition", message: "a step needs a running handler" });
   }
   const update = "If-Match" in headers || "If-None-Match" in headers; // Its body depends on the current value.
   const batch = query.first_offset !== query.last_offset;
   const body = update || !("body" in request) ? "" : encoded(request.body);
   const text = [method, url + path + queryText(request.query ?? {}), body].join(" ");
-  const key = JSON.stringify(isStep ? query.step : [query.step, url, path.split("/", 2)]); // exactlyOnce covers each collection.
   /** @type {StepUse} */
-  const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
+  const use = steps.uses?.get(query.step) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
   // Equal writes of a batch are likely to come from a loop over its items.
   const mayRepeat = !(update || batch || query.strict);
@@ -78,8 +76,8 @@ export async function useStep(steps, query, url, request, send) {
     steps.error ??= error;
     throw error;
   }
-  (steps.uses ??= new Map()).set(key, use);
-  const firstRepetition = isStep && !idle && !use.repeated;
+  (steps.uses ??= new Map()).set(query.step, use);
+  const firstRepetition = !idle && !use.repeated;
   use.repeated ||= firstRepetition;
   use.text = text;
   use.inFlight++;
@@ -91,8 +89,7 @@ export async function useStep(steps, query, url, request, send) {
     return response;
   } catch (e) {
     const finished = e instanceof MosaikError && e._body.already_finished;
-    if (e instanceof MosaikError && e.effect === "none")
-      use.decided ||= isMissing(e) || (isConflict(e) && isStep && !update);
+    if (e instanceof MosaikError && e.effect === "none") use.decided ||= isMissing(e) || (isConflict(e) && !update);
     else use.unknown = true;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
     if (e instanceof MosaikError) checkKeys(steps, query, e._body);
@@ -107,13 +104,13 @@ export async function useStep(steps, query, url, request, send) {
   }
 }
 
-/** Describe the job, item or batch of a step. @param {StepUses} steps @param {ItemQuery} query */
+/** Describe the job, item or batch of a step. @param {StepUses} steps @param {StepQuery} query */
 const describeWork = (steps, query) =>
   query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
 
 /**
  * Warn about an equal write, and return a request that the server counts in its metric.
- * @param {StepUses} steps @param {ItemQuery} query @param {APIRequest} request @returns {APIRequest}
+ * @param {StepUses} steps @param {StepQuery} query @param {APIRequest} request @returns {APIRequest}
  */
 function reportRepetition(steps, query, request) {
   const work = describeWork(steps, query);
@@ -126,7 +123,7 @@ function reportRepetition(steps, query, request) {
 
 /**
  * Warn if the body of a response has the outcome of a write with other keys.
- * @param {StepUses} steps @param {ItemQuery} query @param {any} body
+ * @param {StepUses} steps @param {StepQuery} query @param {any} body
  */
 function checkKeys(steps, query, body) {
   if (!body?.other_keys) return;

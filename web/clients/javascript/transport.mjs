@@ -1,4 +1,4 @@
-// Sends requests with the protocol that the servers support, and polls for jobs and locks.
+// Sends requests, and polls for jobs and locks.
 
 import { Admission } from "./admission.mjs";
 import { Attempts, MustPinError } from "./attempts.mjs";
@@ -14,11 +14,9 @@ import { Wait } from "./waits.mjs";
 /** @import { Cluster } from "./cluster.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 
-/** @typedef {Record<string, string>} ItemQuery */
-/** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
+/** @typedef {Record<string, string>} StepQuery */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client asks again for a missing feature
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -97,11 +95,10 @@ export class Transport {
     const probeDeadline = Math.min(deadline, now + this.timeout);
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
-    if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
-        if (!cluster.legacy) return await new Attempts(cluster, request, deadline).run();
+        return await new Attempts(cluster, request, deadline).run();
       } catch (e) {
         if (!(e instanceof MustPinError)) throw e;
       }
@@ -115,18 +112,14 @@ export class Transport {
   }
 
   /**
-   * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
+   * Find a server that responds, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
   async #probe({ signal, shutdown, admission, lag }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
-    const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    const { attempt } = await new Attempts(cluster, probe, deadline).run();
     lag?.skip();
-    cluster.legacy = !value.features?.includes("replicated-idempotency");
-    cluster.slots = Boolean(value.features?.includes("slots"));
-    cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
-    cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
   }
 
@@ -243,8 +236,7 @@ export class Transport {
       }
     } catch (e) {
       turns.close();
-      // An earlier release withdraws the grant when the connection closes.
-      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain) && !this.cluster.legacy;
+      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain);
       if (mayHaveGrant && (await collect())) {
         // The abandoned poll has its own connection, so that request may have passed it.
         await sleep(Math.max(polledAt + pollArrivalTime - performance.now(), 0));
@@ -275,19 +267,17 @@ export class PoolTransport extends Transport {
   }
 }
 
-/** Sends writes that take effect once for a job, an item or a batch. */
-export class ItemTransport extends Transport {
+/** Sends the write of the step that query describes. */
+export class StepTransport extends Transport {
   #query;
-  #reserve;
   #steps;
 
-  /** @param {Cluster} cluster @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] */
-  constructor(cluster, query, reserve, steps) {
+  /** @param {Cluster} cluster @param {StepQuery} query @param {StepUses} steps */
+  constructor(cluster, query, steps) {
     super(cluster);
-    this.#reserve = reserve;
     this.#query = query;
     this.#steps = steps;
-    this.isStep = "claim" in query;
+    this.isStep = true;
   }
 
   /** @override @param {APIRequest} request */
@@ -295,13 +285,6 @@ export class ItemTransport extends Transport {
     if (request.method === "GET") return super.send(request);
     const send = (/** @type {APIRequest} */ write) =>
       super.send({ ...write, query: { ...write.query, ...this.#query }, delivery: "repeatable" });
-    if (this.#steps) return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
-    const release = this.#reserve?.(this.cluster.servers[0].url, request.path);
-    try {
-      return await send(request);
-    } catch (e) {
-      release?.();
-      throw e;
-    }
+    return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }
 }

@@ -42,7 +42,6 @@ from ._locks import AsyncEntryLease, AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag
-from ._stage import with_batch
 
 __all__ = [
     "AlreadyFinishedError",
@@ -90,7 +89,6 @@ __all__ = [
     "Workers",
     "connect",
     "connect_async",
-    "with_batch",
 ]
 
 if __name__ == "__main__":  # In the single file. The handler's module imports it again, and must get the same classes.

@@ -78,7 +78,7 @@ class Request:
     extensible: bool = False  # transfers extend timeout if they extend the client's timeout
     excludes_lag: bool = False  # timeout excludes the program's own delays; a started shutdown does that too
     download_timeout: float = 0  # replaces a shorter timeout once a large response is arriving
-    optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that earlier releases reject
+    optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that are dropped if rejected
     wait: float = 0  # how long the server may take to respond
     hedge_after: float = 0  # the minimum hedge delay
     heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does
@@ -198,8 +198,8 @@ class Attempts:
         self._key = request.key if request.key and not pinned else WriteKey()
         if self._keyed:
             self._key.assign(cluster.slot_scope(request.path, pinned))
-        self._optional = {} if cluster.legacy else request.optional  # It is replaced, never changed.
-        self._heartbeat = (request.heartbeat or pinned) and not cluster.legacy
+        self._optional = request.optional  # It is replaced, never changed.
+        self._heartbeat = request.heartbeat or pinned
         self._is_poll = self._heartbeat and request.wait != 0 and not pinned
         self._interval = HEARTBEAT * cluster.poll_stretch() if self._is_poll else HEARTBEAT  # between heartbeats
         # This is the server for the next attempt. A write that cannot be hedged must start at a live one.
@@ -460,11 +460,10 @@ class Attempts:
             headers["Mosaik-Heartbeat"] = duration_string(self._interval)
         if self._request.body:
             headers["Content-Type"] = "application/json"
-            if not self._cluster.legacy:
-                headers["Mosaik-Values"] = "json"
+            headers["Mosaik-Values"] = "json"
         if self._pinned:  # If the server is not known yet, its rejection identifies it.
             headers["Idempotency-Key"], headers["Mosaik-Server"] = self._key.text, self._pin or "unknown"
-        elif self._keyed:  # An earlier release rejects "any" as the name of another server.
+        elif self._keyed:
             headers["Idempotency-Key"], headers["Mosaik-Server"] = self._key.text, "any"
             headers["Mosaik-Idempotency"] = "slot" if self._key.in_slot else "replicated"
         return headers
@@ -579,7 +578,7 @@ class Attempts:
         if self._key.in_slot and error.field == "Mosaik-Idempotency":
             self._slot_rejected(server, error, spent="mosaik-idempotency" in attempt.exchange.headers)
             return
-        if attempt.pin and error.status == 409 and error.effect == "unknown" and responder not in ("", attempt.pin):
+        if self._pinned and error.status == 409 and error.effect == "unknown" and responder not in ("", attempt.pin):
             error.effect = "none"  # Another server has rejected this attempt without applying it.
             self._misdirected(server, responder, error)
             return
@@ -635,8 +634,6 @@ class Attempts:
     def _slot_rejected(self, server: Server, error: Error, spent: bool) -> None:
         """Continue without the slot if that is safe. spent reports that no attempt with the slot can take effect."""
         cluster, key = self._cluster, self._key
-        if error.status == 400:  # A node runs an earlier release.
-            cluster.slots, cluster.probe_at = False, time.monotonic() + 60
         self._slot_rejections += 1  # A load balancer may have hidden an attempt, so one rejection proves nothing.
         exhausted = self._slot_rejections >= _MAX_SLOT_REJECTIONS
         if not spent:
@@ -660,21 +657,13 @@ class Attempts:
     def _misdirected(self, server: Server, responder: str, error: Error) -> None:
         """Handle the rejection of a write that names another server."""
         self._rejections += 1
-        if not self._pinned:  # The server runs an earlier release.
-            self._cluster.legacy, self._cluster.probe_at = True, time.monotonic() + 60
-            self._must_pin = not self._may_be_applied()
-            self._cluster.prefer(server)
-        elif self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
+        if self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
             server.balanced = True
-        if self._must_pin or self._rejections >= _MAX_REJECTIONS:
+        if self._rejections >= _MAX_REJECTIONS:
             self._finish(error)
             return
         # Behind a load balancer, switching on every rejection could chase the rotation forever.
-        if (
-            self._pinned
-            and not self._may_be_applied()
-            and (not server.balanced or self._rejections % 5 == 0 or not self._pin)
-        ):
+        if not self._may_be_applied() and (not server.balanced or self._rejections % 5 == 0 or not self._pin):
             self._pin = responder
         self._next_at = time.monotonic()
         # If no time is left for another attempt, the reason of the previous server explains the failure.

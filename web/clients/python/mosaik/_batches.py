@@ -192,7 +192,7 @@ class JobBatcher:
                     if not may_have_claims or must_complete or rejections > _MAX_BATCH_REJECTIONS:
                         self.backlog, self._rejected_at = 0, time.monotonic()
                         return finished  # The separate requests report the error, unless only batches are affected.
-                    # Another server may return the claims, for example if this one runs an earlier release.
+                    # Another server may return the claims that an attempt without a response has made.
                     request.affinity = Affinity(rejections % len(self._transport.cluster.servers))
                 elif self._draining.is_set():
                     for job, _ in finished:

@@ -214,8 +214,7 @@ class Network:
         Only a permanent error stops it.
 
         Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 1.5 seconds,
-        or longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier,
-        "online" can precede some of them.
+        or longer on a slow link. It yields "online" after the missed changes.
 
         With availability=True, the collections also yield these events if changes=True, and they yield "offline" if no
         server is reachable within 1.5 seconds of the start.

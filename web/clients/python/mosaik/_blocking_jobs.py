@@ -70,19 +70,6 @@ class Job:
         """
         return run_blocking(self._core.id())
 
-    def exactly_once(self, target: _Target, step: str) -> _Target:
-        """Return a collection or a log whose write takes effect once for this item of a log and this step.
-
-            job.exactly_once(fees, "fee").add(account, 5)
-
-        A step covers one write to each collection. A repetition has no effect. If the write returns an Outcome or a
-        Span, that has duplicate set; any other result, such as a sum, may be None. A different second write raises
-        StepReusedError.
-
-        Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
-        """
-        return cast(_Target, self._core.exactly_once(cast(Any, target), step))
-
     def done(self, result: Any = None) -> None:
         """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost.
 
@@ -105,13 +92,13 @@ class Job:
     def fail(self, error: object, permanent: bool = False) -> None:
         """Report a failed attempt with an exception or a message.
 
-        The queue becomes managed, records the error and retries the job according to its policy. A permanent error
-        makes the job a dead letter. docs/reference/old-releases.md describes the fallbacks for earlier releases.
+        The queue records the error and retries the job according to its policy. A permanent error
+        makes the job a dead letter.
         """
         run_blocking(self._core.fail(error, permanent))
 
     def snooze(self, delay: float) -> None:
-        """Postpone the job by delay seconds. The attempt does not count, unless the server runs v0.3 or earlier."""
+        """Postpone the job by delay seconds. The attempt does not count."""
         run_blocking(self._core.snooze(delay))
 
     def __enter__(self) -> Job:

@@ -194,7 +194,7 @@ class Cursor(Consumer):
         once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated. If a
         write overlaps an earlier batch or is too large, the batch is split, unless a step may have an outcome for it.
         Such a batch keeps its bounds for every batch_size. Any other exception ends run without a commit. So does a
-        reused step or a second write with with_batch for the same items, even if handler catches its Error.
+        reused step, even if handler catches its Error.
 
         run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
         lost items, and an Error for an item without a value; seek beyond them to continue.

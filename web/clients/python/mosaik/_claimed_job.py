@@ -18,7 +18,6 @@ from ._errors import (
     PermanentError,
     Snooze,
     error_message,
-    is_format_pending,
     is_interruption,
     is_permanent,
     log_failure,
@@ -30,8 +29,6 @@ from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._steps import StepUses, strict_query
 from ._transport import Transport
-
-_FORMAT_SNOOZE = 5.0  # seconds by which a job is postponed if its step waits for a format
 
 
 class AsyncTarget(Protocol):
@@ -58,7 +55,6 @@ class AsyncJob:
         self.trace: dict[str, str] = grant.get("trace", {})
         self.keeps_result: bool = grant.get("keeps_result", False)
         self.lost = self.canceled = AsyncFlag(claim.lost)
-        self._identity: str = grant.get("identity", "")
         self._steps, self._strict_steps = StepUses(self.key), strict_steps
 
     def step(self, target: _AsyncTarget, name: str) -> _AsyncTarget:
@@ -73,12 +69,6 @@ class AsyncJob:
     def _item_query(self) -> dict[str, str]:
         grant = self._claim.grant
         return {"item_time": grant["time"]} if "time" in grant else {}
-
-    def exactly_once(self, target: _AsyncTarget, step: str) -> _AsyncTarget:
-        if not self._identity:
-            message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded"
-            raise Error("failed_precondition", message)
-        return self._steps.bind(target, {"item": self._identity, "step": step})
 
     async def done(self, result: Any = None) -> None:
         self._steps.check()
@@ -118,29 +108,12 @@ class AsyncJob:
         await self._claim.end("return", parameters(delay=delay))
 
     async def fail(self, error: object, permanent: bool = False) -> None:
-        backoff = {} if permanent else {"backoff": "true"}
-        query, message = parameters(permanent=permanent), error_message(error)
+        message = error_message(error)
         failure = {"message": message, "traceback": failure_traceback(error, message)}
-        try:
-            await self._settle("fail", query, encoded(failure), 0, **backoff)
-        except Error as e:
-            if e.code != "invalid_argument":
-                raise
-            await self._settle("fail", query, encoded(message), 0, **backoff)  # Earlier releases accept only a message.
+        await self._claim.end("fail", parameters(permanent=permanent, backoff=not permanent), encoded(failure))
 
     async def snooze(self, delay: float) -> None:
-        await self._settle("snooze", parameters(delay=max(delay, 0)), b"", max(delay, 0))
-
-    async def _settle(self, action: str, query: dict[str, Any], body: bytes, delay: float, **optional: str) -> None:
-        """Send an action. If it is not supported, release the job with the delay instead."""
-        try:
-            await self._claim.end(action, query, body, optional=optional)
-        except Error as e:
-            if e.code not in ("not_found", "failed_precondition"):
-                raise
-            if "permanent" in query:
-                logger.warning("job %s cannot become a dead letter and will be released: %s", self.key, e)
-            await self.give_back(delay)
+        await self._claim.end("snooze", parameters(delay=max(delay, 0)))
 
     async def _report(self, error: BaseException | None) -> None:
         """Report an exception of the job's handler. None or an interruption releases the job without an attempt."""
@@ -150,12 +123,8 @@ class AsyncJob:
             elif error is not None and is_permanent(error):
                 log_failure("job %s failed permanently: %s", error, self.key, error)
                 await self.fail(error, permanent=True)
-            elif is_format_pending(error):
-                await self.snooze(_FORMAT_SNOOZE)
             elif isinstance(error, Exception):
                 await self.fail(error)
-            elif self._claim.transport.cluster.legacy:
-                await self.give_back()
             else:
                 await self.snooze(0)
         except Error as e:  # The lease will expire, and the handler's exception is more important.

@@ -70,10 +70,6 @@ class Cluster:
         self.trust = Trust(ca_file, tls) if any(server.secure for server in self.servers) else None
         self.current = 0  # index of the server that responded last; requests start there
         self.responded_at = 0.0  # time of that response
-        self.legacy = False  # a server runs a release without replicated idempotency keys
-        self.slots = False  # the servers record slots in collections
-        self.waits_for_items = False  # a read of a log accepts the parameter "wait"
-        self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
         self.reached = ReachedCollections()
         self.polls: set[object] = set()  # the long polls in progress
@@ -117,9 +113,7 @@ class Cluster:
         return min(1 + len(self.polls) // _POLLS_PER_STRETCH, _MAX_STRETCH)
 
     def slot_scope(self, path: str, pinned: bool) -> str:
-        """Return what the writes that can share a slot have in common, or "" if a write must not use a slot."""
-        if self.legacy or not (pinned or self.slots):
-            return ""
+        """Return what the writes that can share a slot have in common."""
         return f"{self.servers[0].url} {pinned} {path_target(path)}"
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:

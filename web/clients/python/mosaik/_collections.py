@@ -55,16 +55,9 @@ class AsyncCollection:
 
     async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any, None]:
         while True:
-            try:
-                page = await self._transport.ask(
-                    Request("GET", self._path, parameters(strong=consistency(strong), **query))
-                )
-            except Error as e:
-                position, has_token, _ = query.get("after", "").partition(".")
-                if not (e.field == "after" and has_token and position.isdigit()):
-                    raise
-                query["after"] = position  # The listing has reached a server of an earlier release.
-                continue
+            page = await self._transport.ask(
+                Request("GET", self._path, parameters(strong=consistency(strong), **query))
+            )
             for element in page[part]:
                 yield element
             if "next" not in page:
@@ -183,11 +176,10 @@ class AsyncMap(AsyncCollection):
         conditions = [{"key": key, "value": value} for key, value in (expect or {}).items()]
         body = {
             "if": conditions + [{"key": key, "absent": True} for key in absent],
+            "add": [{"key": key, "value": value} for key, value in (add or {}).items()],
             "put": [{"key": key, "value": value, **expiry} for key, value in (put or {}).items()],
             "delete": list(delete),
         }
-        if add:  # Earlier releases reject the field.
-            body["add"] = [{"key": key, "value": value} for key, value in add.items()]
         try:
             return await self._write("POST", "/txn", encoded(body))
         except Error as e:

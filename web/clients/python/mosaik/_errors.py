@@ -149,15 +149,10 @@ def is_permanent(error: object) -> bool:
     return isinstance(error, (PermanentError, AlreadyFinishedError)) or isinstance(cause, AlreadyFinishedError)
 
 
-def is_format_pending(error: object) -> bool:
-    """Report whether a handler's exception comes from a step that waits for an unreachable member."""
-    return any(isinstance(e, Error) and "format_pending" in e._body for e in (error, getattr(error, "__cause__", None)))
-
-
 def may_be_outage(error: Error) -> bool:
     """Report whether a 404 may be caused by an outage: no visible node has the collection, or a proxy has no server.
 
-    Earlier releases distinguish the first case from a deleted collection only in the message.
+    Only the message distinguishes the first case from a deleted collection.
     """
     return error.status == 404 and ("code" not in error._body or error.message.startswith("no node has "))
 

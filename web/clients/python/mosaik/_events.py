@@ -18,12 +18,10 @@ from ._latest import UnreadEvents
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T, process_id
 from ._transport import Transport
 
-_LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
 _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
 _MIN_READ_AHEAD, _MAX_READ_AHEAD = 0.01, 1.0  # seconds; see _latest_events
 _MAX_FAILOVER = 1.5  # seconds without a connection after which a subscription is offline, unless the link is slow
 _MAX_ELECTION = 0.5  # seconds for which an "offline" from a server is held back, because "online" may follow
-_CATCH_UP_TIME = 1.0  # seconds of waiting for events after which a connection to an earlier release counts as current
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -215,12 +213,10 @@ async def resumable_events(
                 await transport.runtime.sleep(min(backoff.delay(e), remaining))
             continue
         server, connected = response.exchange.server, time.monotonic()
-        heartbeats = "mosaik-heartbeat" in response.exchange.headers
-        silence = MAX_SILENCE + cluster.link.allowance() if heartbeats else _LEGACY_SILENCE
+        silence = MAX_SILENCE + cluster.link.allowance()
         reader = _EventReader(transport.runtime, response, silence, stop, comments=outages is not None)
         try:
-            if heartbeats:
-                yield {"kind": "connected"}
+            yield {"kind": "connected"}
             while fields := await reader.next():
                 data = _parse(fields)
                 if not data:
@@ -238,7 +234,7 @@ async def resumable_events(
             reason = f"no response from {server.url}: {e}"
         finally:
             response.exchange.close()
-        if outages and heartbeats:
+        if outages:
             allowance = cluster.link.allowance()
             # After an end, a timeout would lose the items that only that server has.
             outages.lost(MAX_SILENCE + allowance if ended else max(_MAX_FAILOVER, allowance))
@@ -260,14 +256,10 @@ class _Availability:
         # When the failover in progress, or the wait for the first connection, counts as an outage.
         self.report_at = time.monotonic() + _MAX_FAILOVER if requested else math.inf
         self._reported = self.collections if requested or not changes else []  # go offline when no server is reachable
-        self._has_heartbeats = False  # items arrive regularly, so an event can be held back
-        self._is_exact = False  # the server reports when the subscriber has caught up; earlier releases do not
         self._held: dict[str, tuple[float, str]] = {}  # by collection, when its "offline" is due, and the reason
         self._offline: set[str] = set()  # collections whose latest event was "offline"
         self._recovering: set[str] = set()  # those of them that are catching up on the current connection
         self._loading: set[str] = set()  # collections between "reset" and "ready"
-        self._waited = 0.0  # for the events of the current catch-up; excludes the time spent in the caller
-        self._waiting_since = 0.0
 
     def lost(self, failover: float) -> None:
         """Allow some seconds to replace a lost connection. A connection without a quorum does not restart them."""
@@ -276,27 +268,22 @@ class _Availability:
     def events(self, data: Mapping[str, Any]) -> Iterator[Event]:
         """Yield the events for an item of resumable_events."""
         kind, path = data["kind"], data.get("of", "")
-        self._waited += time.monotonic() - self._waiting_since
         if kind == "connected":
-            self._recovering, self._waited = set(self._offline), 0.0
-            self._held, self._has_heartbeats, self._is_exact = {}, True, False
-        elif data.get("text") == "catching up":
-            self._is_exact = True
+            self._recovering, self._held = set(self._offline), {}
         elif kind == "unreachable":
             self.report_at = math.inf
             self._recovering.clear()
             for path in [*self._reported, *self._held]:
                 self._held[path] = (0, data["why"])
-        else:
+        elif data.get("text") != "catching up":  # That comment does not prove that the server has a quorum.
             if kind == "offline" and path in self.collections:
-                due = min(time.monotonic() + _MAX_ELECTION, self.report_at) if self._has_heartbeats else 0
+                due = min(time.monotonic() + _MAX_ELECTION, self.report_at)
                 self._recovering.discard(path)
                 self._held.setdefault(path, (due, data["why"]))
             elif kind == "online" and path in self.collections:
                 self._held.pop(path, None)
                 if path in self._offline:
                     self._recovering.add(path)
-                    self._waited = 0.0
             elif kind != "comment":
                 if kind == "reset":
                     self._loading.add(path)
@@ -314,13 +301,10 @@ class _Availability:
                 self._recovering.remove(path)
                 self._offline.remove(path)
                 yield Event(path, "online")
-        self._waiting_since = time.monotonic()
 
     def _is_current(self, data: Mapping[str, Any]) -> bool:
         """Report whether an item shows that the missed changes have arrived."""
-        if self._is_exact or not self._has_heartbeats:
-            return data.get("text") == "caught up" or (data["kind"] == "online" and data["of"] in self._recovering)
-        return data["kind"] == "comment" or self._waited >= _CATCH_UP_TIME
+        return data.get("text") == "caught up" or (data["kind"] == "online" and data["of"] in self._recovering)
 
 
 async def subscribe(

@@ -123,8 +123,6 @@ class FunctionServer:
         try:
             await self._transport.send(request)
         except Error as e:
-            if e.status == 400 and "interrupted" in result:
-                return  # A server of an earlier release reports the same outcome when the lease expires.
             rejected = {"error": {"code": "internal", "message": f"the function's result was rejected: {e}"}}
             if e.status in (400, 413) and result.get("error", {}).get("code") != "internal":
                 await self._send(call, rejected)

@@ -49,14 +49,12 @@ class WriteKey:
         self._slot: _Slot | None = None
 
     def assign(self, scope: str) -> None:
-        """Choose the key unless it is already chosen. It names a slot of the scope unless that is empty."""
+        """Choose a key that names a slot of the scope, unless the key is already chosen."""
         if self.text:
             return
-        self.text = random_key()
-        if scope:
-            slot = self._slot = _take_slot(scope)
-            slot.sequence += 1
-            self.text, self.in_slot = f"mosaik-slot.{slot.name}.{slot.sequence}.{self.text[:16]}", True
+        slot = self._slot = _take_slot(scope)
+        slot.sequence += 1
+        self.text, self.in_slot = f"mosaik-slot.{slot.name}.{slot.sequence}.{random_key()[:16]}", True
 
     def leave_slot(self, pinned: bool) -> None:
         """Make this an ordinary key. For a pinned write, only the form of the key selects the slot."""

@@ -46,11 +46,10 @@ class Claim:
         query: dict[str, Any] | None = None,
         body: bytes = b"",
         headers: dict[str, str] | None = None,
-        optional: dict[str, str] | None = None,
     ) -> None:
         """Stop the renewals, and send the request that ends the claim, such as "done". An interruption repeats it."""
         path = f"{self.path}/{action}"
-        request = Request("POST", path, query or {}, body, headers or {}, optional=optional or {}, lane=Lane.RELEASE)
+        request = Request("POST", path, query or {}, body, headers or {}, lane=Lane.RELEASE)
         if self.interrupted:
             return await self._end_soon(request)
         try:

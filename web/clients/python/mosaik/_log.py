@@ -27,7 +27,7 @@ from ._runtime import AsyncFlag, Flag, T
 from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage
 from ._steps import StepUses, strict_query
-from ._transport import ItemTransport, Transport
+from ._transport import Transport
 
 Position = Union[int, str, datetime.datetime]
 
@@ -137,7 +137,7 @@ class AsyncLog:
         if type(values) is not list and isinstance(values, (str, bytes, Mapping)):  # The test for Mapping is slow.
             raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
         items, path, headers = list(values), self._path + "/batch", trace_headers(trace)
-        has_identity = source or sequence is not None or previous or isinstance(self._transport, ItemTransport)
+        has_identity = source or sequence is not None or previous or self._transport.is_step
         if not (has_identity or condition):
             return Span(*await append_shared(self._transport, path, headers, encoded(items), len(items)))
         query = parameters(
@@ -325,10 +325,10 @@ class AsyncCursor(AsyncConsumer):
     async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[LogItem]:
         """Wait for the items at start or after the latest commit. Raise StoppedError when stop is set."""
         start = start or self._holding().position
-        read = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, lane=Lane.NONE)
-        timeout = _ITEM_WAIT + self._transport.timeout
+        query, timeout = {"from": start, "limit": size}, _ITEM_WAIT + self._transport.timeout
+        read = Request("GET", self._log._path + "/items", query, stop=stop, lane=Lane.NONE)
         poll = dataclasses.replace(
-            read, wait=_ITEM_WAIT, optional=parameters(wait=_ITEM_WAIT), timeout=timeout, extensible=True
+            read, query={**query, **parameters(wait=_ITEM_WAIT)}, wait=_ITEM_WAIT, timeout=timeout, extensible=True
         )
         request, backoff = read, Backoff()
         while not stop.is_set():
@@ -343,7 +343,7 @@ class AsyncCursor(AsyncConsumer):
                 continue
             if items:
                 return _readable(items)
-            request = poll if request is read and self._transport.cluster.waits_for_items else read
+            request = poll if request is read else read
             if request is read:
                 async with closing(self._log._tail(start, False, stop)) as tail:
                     await tail.__anext__()

@@ -6,122 +6,17 @@ import contextlib
 import copy
 import functools
 import math
-import threading
 import time
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable
 from typing import Any, Callable, Protocol
 
-from ._attempts import Backoff, Request, Response, StoppedError
-from ._cluster import Cluster
+from ._attempts import Backoff, StoppedError
 from ._errors import Error, is_interruption, is_temporary, logger, needs_split
 from ._leases import Claim
 from ._pool import StopEvent
-from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, T
+from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime
 from ._shutdown import DEFAULT_GRACE_PERIOD, Shutdown
 from ._steps import StepUses
-from ._transport import ItemTransport
-
-
-class BatchItem(Protocol):
-    """A LogItem."""
-
-    @property
-    def offset(self) -> int: ...
-
-    @property
-    def time(self) -> str: ...
-
-
-def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
-    """Return a collection or a log whose write holds the output of a batch, and takes effect once for each item.
-
-        mosaik.with_batch(words, "splitter", lines).append_batch(output)
-
-    A source belongs to one input log and covers one write to each collection. If the collection has accepted only some
-    of the items, the write fails with the code "aborted", and Cursor.run splits the batch.
-
-    Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them
-    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
-
-    Deprecated in the handler of Cursor.run: Use Batch.step. It does not recognize these writes, so let the cursor
-    commit all items before you switch.
-    """
-    if not items:
-        raise ValueError("a batch needs at least one item")
-    bound: Any = copy.copy(target)
-    if hasattr(bound, "_core"):  # a blocking wrapper
-        bound._core = with_batch(bound._core, source, items)
-    else:
-        ordered = sorted(items, key=lambda item: item.offset)  # The handler may have reordered them.
-        bound._transport = BatchTransport(bound._transport.cluster, source, ordered[0], ordered[-1])
-    result: T = bound
-    return result
-
-
-class BatchTransport(ItemTransport):
-    """Sends the write of with_batch."""
-
-    def __init__(self, cluster: Cluster, source: str, first: BatchItem, last: BatchItem) -> None:
-        query = {"first_offset": str(first.offset), "last_offset": str(last.offset), "last_time": last.time}
-        super().__init__(cluster, {"source": source, **query})
-        self._source, self._first, self._last = source, first, last
-
-    async def send(self, request: Request) -> Response:
-        writes = _batch_writes.get(id(self._last))
-        if writes is None or request.method == "GET":
-            return await super().send(request)
-        collection = "/".join(request.path.split("/")[:2])
-        with writes.reserve(self.cluster.servers[0].url, collection, self._source, self._first, self._last):
-            return await super().send(request)
-
-
-class BatchWrites:
-    """The writes of with_batch during one call of a handler.
-
-    A collection cannot tell a second write for the same items from a repetition, and would drop it as a duplicate.
-    """
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._reserved: dict[tuple[str, str, str], list[tuple[int, int]]] = {}
-        self._error: Error | None = None
-
-    @contextlib.contextmanager
-    def track(self, batch: list[Any]) -> Iterator[list[Any]]:
-        """Provide a copy of a batch for the handler. If a write was rejected, raise its error at the end."""
-        items = copy.deepcopy(batch)
-        _batch_writes.update((id(item), self) for item in items)
-        try:
-            yield list(items)
-        finally:
-            for item in items:
-                del _batch_writes[id(item)]
-            if self._error:
-                raise self._error
-
-    @contextlib.contextmanager
-    def reserve(self, url: str, collection: str, source: str, first: BatchItem, last: BatchItem) -> Iterator[None]:
-        """Reserve the offsets of a write, and release them if it fails. Raise an Error if another write has any."""
-        with self._lock:
-            reserved = self._reserved.setdefault((url, collection, source), [])
-            if any(low <= last.offset and first.offset <= high for low, high in reserved):
-                self._error = Error(
-                    "invalid_argument",
-                    f"not applied: the handler has already written to {collection} with the source {source!r} for "
-                    "these items; that write counts for all of them, so a corrected handler must write the rest of "
-                    "this batch with another source name",
-                )
-                raise self._error
-            reserved.append((first.offset, last.offset))
-        try:
-            yield
-        except BaseException:
-            with self._lock:
-                reserved.remove((first.offset, last.offset))
-            raise
-
-
-_batch_writes: dict[int, BatchWrites] = {}  # by the id of each item that a running handler has received
 
 
 class StageReader(Protocol):
@@ -237,7 +132,8 @@ class Stage:
         canceled = Flag(self._reader._claim.lost, self._aborted)
         self._shutdown.handler_started(batch)
         try:
-            with steps, BatchWrites().track(batch) as items:
+            items = copy.deepcopy(batch)  # The handler may change them, and the batch may be repeated.
+            with steps:
                 await self._runtime.run_handler(
                     functools.partial(self._handler, self._reader._batch(items, steps)), canceled
                 )

@@ -10,11 +10,11 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from ._attempts import Request, Response
+from ._attempts import Delivery, Request, Response
 from ._cluster import Cluster
 from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, logger, needs_split
 from ._runtime import T, process_id
-from ._transport import ItemTransport
+from ._transport import Transport
 
 
 @dataclasses.dataclass
@@ -38,7 +38,7 @@ class StepUses:
         """job is the key of a job or the offset of an item, or None for a batch."""
         self._job = job
         self._lock = threading.Lock()
-        self._uses: dict[object, _StepUse] = {}
+        self._uses: dict[str, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
         self.possible_outcomes = 0  # while there are any, a batch must stay whole
         self.error: Error | None = None  # of the first reuse
@@ -73,16 +73,15 @@ class StepUses:
     @contextlib.contextmanager
     def use(self, query: dict[str, str], url: str, request: Request) -> Iterator[Request]:
         """Enclose a write, and yield the request to send. Raise an Error if another write has its step."""
-        name, is_step, update = str(query["step"]), "claim" in query, _is_update(request)
+        name, update = str(query["step"]), _is_update(request)
         batch = query.get("first_offset") != query.get("last_offset")
-        key = name if is_step else (name, url, *request.path.split("/")[:2])  # exactly_once covers each collection
         head = repr((url, request.method, request.path, request.query)).encode()
         digest = hashlib.sha256(head if update else head + request.body).digest()
         with self._lock:
-            if is_step and self._owner != process_id():
+            if self._owner != process_id():
                 message = 'a step needs a handler, or the "with" block of a job, that is running in this process'
                 raise Error("failed_precondition", message)
-            use = self._uses.setdefault(key, _StepUse(digest))
+            use = self._uses.setdefault(name, _StepUse(digest))
             idle = not use.in_flight and not use.decided
             # Equal writes of a batch are likely to come from a loop over its items.
             may_repeat = not (update or batch or "strict" in query)
@@ -90,7 +89,7 @@ class StepUses:
                 error = _reuse_error(name, batch)
                 self.error = self.error or error
                 raise error
-            first_repetition = is_step and not idle and not use.repeated
+            first_repetition = not idle and not use.repeated
             use.repeated |= first_repetition
             use.digest = digest
             use.in_flight += 1
@@ -101,7 +100,7 @@ class StepUses:
             decided = True
         except Error as e:
             unknown = e.effect != "none"
-            decided = not unknown and (is_missing(e) or (e.status == 412 and is_step and not update))
+            decided = not unknown and (is_missing(e) or (e.status == 412 and not update))
             rejected = needs_split(e) or isinstance(e, AlreadyFinishedError)
             if isinstance(e, StepReusedError):
                 e._permanent = "strict" in query
@@ -163,17 +162,20 @@ def _reuse_error(name: str, batch: bool) -> Error:
     return StepReusedError("invalid_argument", message)
 
 
-class StepTransport(ItemTransport):
-    """Sends the write of a step or of Job.exactly_once."""
+class StepTransport(Transport):
+    """Sends the write of the step that query describes."""
+
+    is_step = True
 
     def __init__(self, cluster: Cluster, query: dict[str, str], uses: StepUses) -> None:
-        super().__init__(cluster, query)
-        self._uses, self.is_step = uses, "claim" in query
+        super().__init__(cluster)
+        self._query, self._uses = query, uses
 
     async def send(self, request: Request) -> Response:
         if request.method == "GET":
             return await super().send(request)
         with self._uses.use(self._query, self.cluster.servers[0].url, request) as write:
-            response = await super().send(write)
+            query = {**write.query, **self._query}
+            response = await super().send(dataclasses.replace(write, query=query, delivery=Delivery.REPEATABLE))
         self._uses.check_keys(self._query, response.value)
         return response

@@ -1,11 +1,10 @@
-"""Sends requests with the protocol that the servers support, and polls for jobs and locks."""
+"""Sends requests, and polls for jobs and locks."""
 
 from __future__ import annotations
 
 import copy
 import dataclasses
 import functools
-import math
 import time
 from collections.abc import Awaitable
 from typing import Any, Callable
@@ -22,7 +21,6 @@ from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _POLL_ARRIVAL_TIME = 0.1  # seconds by which a poll can reach a server later than a request on another connection
-_PROBE_INTERVAL = 60.0  # seconds after which a client asks again for a missing feature
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
 
@@ -100,18 +98,13 @@ class Transport:
         probe_deadline = min(deadline, now + self.timeout)
         if not cluster.keeps_paths and _may_be_rewritten(request.path):
             await self._check_path(request, probe_deadline, admission)
-        repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
-        if now >= cluster.probe_at and (request.heartbeat or not repeatable):
-            await self._probe(request, probe_deadline, admission)
-        if repeatable:
+        if request.method == "GET" or request.delivery is Delivery.REPEATABLE:
             return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
         if request.delivery is Delivery.REPLICATED:
-            if not cluster.legacy:
-                try:
-                    return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
-                except MustPinError:
-                    pass
-            request = dataclasses.replace(request, delivery=Delivery.PINNED)
+            try:
+                return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
+            except MustPinError:
+                request = dataclasses.replace(request, delivery=Delivery.PINNED)
         # This request cannot fail over once it is sent, so it must start at a server that is alive.
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
         if (
@@ -122,14 +115,9 @@ class Transport:
         return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
 
     async def _probe(self, request: Request, deadline: float, admission: Admission | None) -> int:
-        """Find a server that responds, learn its features, and return its index, which a burst may not make current."""
+        """Find a server that responds, and return its index, which a burst may not make current."""
         cluster, probe = self.cluster, Request("GET", "about", stop=request.stop, quiet=request.quiet)
         response = await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
-        about = response.value
-        cluster.legacy = "replicated-idempotency" not in about.get("features", ())
-        cluster.slots = "slots" in about.get("features", ())
-        cluster.waits_for_items = "wait-for-items" in about.get("features", ())
-        cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
         return cluster.servers.index(response.exchange.server)
 
     async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
@@ -241,8 +229,7 @@ class Transport:
                         if e.code != "aborted":
                             await self.runtime.wait_flag(stop or Flag(), backoff.delay(e))
         except BaseException as e:
-            # An earlier release withdraws the grant when the connection closes.
-            may_have_grant = key.sent and (unanswered or key.uncertain) and not self.cluster.legacy
+            may_have_grant = key.sent and (unanswered or key.uncertain)
             if may_have_grant and not isinstance(e, (Error, GeneratorExit)):
                 await self.runtime.shield(withdraw())
             else:
@@ -256,17 +243,3 @@ class Transport:
 def _may_be_rewritten(path: str) -> bool:
     """Report whether a proxy that decodes and normalizes paths would change the segments of this one."""
     return "%2F" in path or not {"", ".", ".."}.isdisjoint(path.split("/"))
-
-
-class ItemTransport(Transport):
-    """Sends writes that take effect once for an item of a worker group or for a batch, which query identifies."""
-
-    def __init__(self, cluster: Cluster, query: dict[str, str]) -> None:
-        super().__init__(cluster)
-        self._query = query
-
-    async def send(self, request: Request) -> Response:
-        if request.method != "GET":
-            query = {**request.query, **self._query}
-            request = dataclasses.replace(request, query=query, delivery=Delivery.REPEATABLE)
-        return await super().send(request)

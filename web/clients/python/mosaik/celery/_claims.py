@@ -401,7 +401,7 @@ class Claims:
     def _renew(self, leases: list[Lease]) -> bool:
         """Renew the leases of one queue, and report whether all of them are held."""
         age, ids = Stopwatch(), [lease.grant["id"] for lease in leases]
-        extended = self._retry(lambda: self._extend(leases[0].queue, ids), [])
+        extended = self._retry(lambda: self._ask(leases[0].queue, "batch", {"extend": ids})["extended"], [])
         with self._changed:
             for lease, sent, ok in zip(leases, ids, extended):
                 if lease.grant["id"] == sent:
@@ -409,23 +409,6 @@ class Claims:
         if lost := sum(lease.lost and not (lease.action or lease.acknowledging) for lease in leases):
             logger.warning("%d messages of the queue %s have lost their leases", lost, leases[0].queue)
         return bool(extended) and not any(lease.lost for lease in leases)
-
-    def _extend(self, queue: str, ids: list[str]) -> list[bool]:
-        try:
-            return list(self._ask(queue, "batch", {"extend": ids})["extended"])
-        except Error as e:
-            if e.status != 400:  # The batches of v0.7 have no renewals.
-                raise
-        return [self._extend_one(queue, job) for job in ids]
-
-    def _extend_one(self, queue: str, job: str) -> bool:
-        try:
-            self._ask(queue, job + "/extend")
-        except Error as e:
-            if e.code != "aborted":
-                raise
-            return False
-        return True
 
 
 def _batches(leases: list[Lease]) -> list[list[Lease]]:

@@ -40,7 +40,7 @@ def log_of(exchange: str, routing_key: str) -> tuple[str, str]:
 
 
 def split(routing_key: str, text: str) -> list[dict[str, Any]]:
-    """Return the log items of a message. Readers of earlier releases skip the parts of a large one."""
+    """Return the log items of a message. A large one has several parts."""
     if len(encoded(text)) <= MAX_VALUE_BYTES:
         return [{"routing_key": routing_key, "message": text}]
     common = {"routing_key": routing_key, "id": random_key(), "length": len(text)}
