@@ -13,12 +13,12 @@ type about struct {
 	Node     string `json:"node"` // node name and a prefix of the peer ID
 	Version  string `json:"version"`
 	ReadOnly bool   `json:"read_only"`
-	// Features names the parts of the API that earlier releases lack.
+	// Features names the parts of the API that a client can test for.
 	Features []string `json:"features"`
 }
 
 // features lists the features that every handler has.
-var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes"}
+var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes", "slots"}
 
 func aboutRoutes() []*route {
 	return []*route{
@@ -36,9 +36,6 @@ func (s *server) features() []string {
 	all := slices.Clone(features)
 	if s.meta != nil {
 		all = append(all, "runtime-collections")
-	}
-	if s.offersSlots() {
-		all = append(all, "slots")
 	}
 	return all
 }

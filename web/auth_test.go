@@ -43,7 +43,7 @@ func TestAccessControl(t *testing.T) {
 			{"rebinding", open, 403, "GET", "api/maps", "Host=evil.example:7070"},
 			{"rebinding of the page", open, 403, "GET", "", "Host=evil.example:7070"},
 			{"proxy", open, 403, "GET", "api/maps", "X-Forwarded-For=192.0.2.1"},
-			{"own page", open, 503, "PUT", "api/maps/m/a", "Sec-Fetch-Site=same-origin"},
+			{"own page", open, 503, "PUT", "api/maps/m?key=a", "Sec-Fetch-Site=same-origin"},
 			{"form of another site", open, 403, "POST", "api/maps/m/clear", "Sec-Fetch-Site=cross-site"},
 			{"form in an old browser", open, 403, "POST", "api/maps/m/clear", "Origin=https://evil.example"},
 			{"read by another site", open, 403, "GET", "api/maps", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=cors"},
@@ -62,7 +62,7 @@ func TestAccessControl(t *testing.T) {
 			{"allowed origin without token", shop, 401, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site"},
 			{"other origin", shop, 403, "GET", "api/maps", "Origin=https://evil.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
 			{"read-only", reader, 200, "GET", "api/maps", ""},
-			{"read-only write", reader, 403, "PUT", "api/maps/m/a", ""},
+			{"read-only write", reader, 403, "PUT", "api/maps/m?key=a", ""},
 			{"read-only call", reader, 403, "POST", "api/functions/f", ""},
 		} {
 			var headers []string
@@ -89,11 +89,11 @@ func TestAccessControl(t *testing.T) {
 			t.Errorf("another host: got %d %s", w.Code, w.Body)
 		}
 
-		res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT")
+		res, _ := shop.do("OPTIONS", "api/maps/m?key=a", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT")
 		if res.StatusCode != 204 || res.Header.Get("Access-Control-Allow-Origin") != "https://shop.example" || !strings.Contains(res.Header.Get("Access-Control-Allow-Methods"), "PUT") {
 			t.Errorf("preflight: got %s %v", res.Status, res.Header)
 		}
-		if res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://evil.example", "Access-Control-Request-Method", "PUT"); res.Header.Get("Access-Control-Allow-Origin") != "" {
+		if res, _ := shop.do("OPTIONS", "api/maps/m?key=a", "", "Origin", "https://evil.example", "Access-Control-Request-Method", "PUT"); res.Header.Get("Access-Control-Allow-Origin") != "" {
 			t.Errorf("preflight of another site: got %s %v", res.Status, res.Header)
 		}
 	})

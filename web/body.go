@@ -120,7 +120,6 @@ func (b *requestBody) as(typ string) (collections.JSON, error) {
 }
 
 // failure returns the body of a fail request, which is plain text, a JSON string, or a JSON object with a message and a traceback.
-// The clients of v0.8 send the traceback as part of the string.
 func (b *requestBody) failure() (displaynames.Failure, error) {
 	body := input.StripBOM(b.data)
 	if b.plain || b.binary || len(body) == 0 {
@@ -129,7 +128,7 @@ func (b *requestBody) failure() (displaynames.Failure, error) {
 	var text string
 	err := json.Unmarshal(body, &text)
 	if err == nil {
-		return displaynames.ParseFailure(text), nil
+		return displaynames.Failure{Message: text}, nil
 	}
 	var failure displaynames.Failure
 	err = b.decodeSettings(&failure)

@@ -44,9 +44,9 @@ func TestMissingBodyGetsResponse(t *testing.T) {
 			status  int
 			request string
 		}{
-			{http.StatusRequestTimeout, "PUT /api/maps/m/a HTTP/1.1\r\nHost: localhost\r\n"},
-			{http.StatusForbidden, "PUT /api/maps/m/a HTTP/1.1\r\nHost: elsewhere.example\r\n"},
-			{http.StatusMethodNotAllowed, "POST /api/maps/m/a HTTP/1.1\r\nHost: localhost\r\n"},
+			{http.StatusRequestTimeout, "PUT /api/maps/m?key=a HTTP/1.1\r\nHost: localhost\r\n"},
+			{http.StatusForbidden, "PUT /api/maps/m?key=a HTTP/1.1\r\nHost: elsewhere.example\r\n"},
+			{http.StatusMethodNotAllowed, "POST /api/maps/m?key=a HTTP/1.1\r\nHost: localhost\r\n"},
 			{http.StatusOK, "GET /api/maps HTTP/1.1\r\nHost: localhost\r\n"},
 			{http.StatusOK, "GET /page/style.css HTTP/1.1\r\nHost: localhost\r\n"},
 		} {
@@ -74,7 +74,7 @@ func TestLargeBodyRejectedWhenBudgetIsUsedUp(t *testing.T) {
 		h.limits.uploadTimeout, h.limits.smallBody = 200*time.Millisecond, 10
 		defer h.memory.charge(forBodies, h.memory.limit/2).release()
 		c := serveHandler(t, gateway, h)
-		c.want(429, "MiB of memory", "PUT", "api/maps/m/a", "more than ten bytes")
+		c.want(429, "MiB of memory", "PUT", "api/maps/m?key=a", "more than ten bytes")
 		c.want(400, "invalid result", "POST", "api/functions/f/calls/1/result", "small")
 	})
 }
@@ -96,19 +96,19 @@ func TestWaitingUploadsDoNotBlockHTTP2(t *testing.T) {
 			server.StartTLS()
 		})
 		defer server.Close()
-		c.want(200, "", "PUT", "api/maps/m/small", "x")
+		c.want(200, "", "PUT", "api/maps/m?key=small", "x")
 		busy := h.memory.charge(forBodies, h.memory.limit/2)
 		value := strings.Repeat("abcdefg", buffered)[:h.limits.smallBody+buffered-1]
 		var wg sync.WaitGroup
 		for range uploads {
-			wg.Go(func() { c.want(200, "", "PUT", "api/maps/m/large", value) })
+			wg.Go(func() { c.want(200, "", "PUT", "api/maps/m?key=large", value) })
 		}
 		net.WaitFor("the uploads to be buffered", func() bool { return h.memory.readAhead.Load() == uploads*buffered })
-		c.want(200, "", "PUT", "api/maps/m/small", "y")
-		c.want(429, "MiB of memory", "PUT", "api/maps/m/excess", value[:h.limits.smallBody])
+		c.want(200, "", "PUT", "api/maps/m?key=small", "y")
+		c.want(429, "MiB of memory", "PUT", "api/maps/m?key=excess", value[:h.limits.smallBody])
 		busy.release()
 		wg.Wait()
-		c.want(200, `"`+value+`"`, "GET", "api/maps/m/large", "")
+		c.want(200, `"`+value+`"`, "GET", "api/maps/m?key=large", "")
 		net.WaitFor("all memory to be released", func() bool { return h.memory.readAhead.Load() == 0 && h.memory.usage(forBodies) == 0 })
 	})
 }

@@ -124,7 +124,8 @@ func (c *call) reserveReadMemory(ctx context.Context) (err error) {
 
 // failsOver reports whether the client has shown that it tries other servers.
 func (c *call) failsOver() bool {
-	return c.heartbeat != 0 || c.dedup == dedupRequired || c.http.Header[heartbeatHeader] != nil
+	asksForReplication := c.dedup == dedupRequired && c.http.Header.Get(idempotencyHeader) != ""
+	return c.heartbeat != 0 || asksForReplication || c.http.Header[heartbeatHeader] != nil
 }
 
 // waitsForQuorum reports whether the call waits until its timeout or c.waitEnd while no quorum is reachable. It does if the

@@ -21,13 +21,13 @@ func TestConditionalWritesOnAllKinds(t *testing.T) {
 		must[*collections.Vec[string]](t)(collections.NewVec[string](program, "l"))
 		must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
 		c := serve(t, gateway)
-		for _, path := range []string{"api/maps/m/k", "api/cells/c", "api/queues/q/k"} {
+		for _, path := range []string{"api/maps/m?key=k", "api/cells/c", "api/queues/q?key=k"} {
 			c.want(412, "failed_precondition", "PUT", path, "0", "If-Match", "*")
 			c.want(200, `"ok":true`, "PUT", path, "1", "If-None-Match", "*")
 			c.want(412, "a value already exists", "PUT", path, "2", "If-None-Match", "*")
 		}
 		c.want(200, `"ok":true`, "POST", "api/lists/l", "1")
-		for _, path := range []string{"api/maps/m/k", "api/cells/c", "api/queues/q/k", "api/lists/l/0"} {
+		for _, path := range []string{"api/maps/m?key=k", "api/cells/c", "api/queues/q?key=k", "api/lists/l/0"} {
 			res, _ := c.do("GET", path, "")
 			tag := res.Header.Get("ETag")
 			c.want(200, `"ok":true`, "PUT", path, "2", "If-Match", tag)
@@ -61,7 +61,7 @@ func TestMissingSecretIsReported(t *testing.T) {
 		c := serve(t, gateway)
 		c.want(403, `the map \"m\" requires a secret`, "GET", "api/maps/m", "")
 		c = serve(t, gateway, Collection("map", "m", collections.WithSecret("rosebud")))
-		c.want(200, `"b"`, "GET", "api/maps/m/a", "")
+		c.want(200, `"b"`, "GET", "api/maps/m?key=a", "")
 	})
 }
 
@@ -75,8 +75,8 @@ func TestSecretAddedLater(t *testing.T) {
 		if _, err := m.Put(t.Context(), "a", "b"); err != nil {
 			t.Fatal(err)
 		}
-		serve(t, program).want(403, "another secret", "GET", "api/maps/m/a", "")
-		serve(t, gateway).want(403, "requires a secret", "GET", "api/maps/m/a", "")
+		serve(t, program).want(403, "another secret", "GET", "api/maps/m?key=a", "")
+		serve(t, gateway).want(403, "requires a secret", "GET", "api/maps/m?key=a", "")
 	})
 }
 

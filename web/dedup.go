@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -30,8 +29,7 @@ const (
 	// serverHeader identifies the server process in each response. A write that names a process is pinned to it: all other
 	// processes reject the write, because they cannot know its idempotency key.
 	serverHeader = "Mosaik-Server"
-	// anyServer is a value of serverHeader that does not pin a write. Servers of earlier releases, which would ignore
-	// idempotencyHeader, reject it.
+	// anyServer is a value of serverHeader that does not pin a write.
 	anyServer = "any"
 )
 
@@ -42,9 +40,7 @@ const (
 	dedupNone dedupMode = iota
 	// dedupIfActive stores the key if the collection already deduplicates writes. The idempotencyCache also has the key.
 	dedupIfActive
-	// dedupPreferred activates deduplication. If the members do not support it, the idempotencyCache takes over.
-	dedupPreferred
-	// dedupRequired activates deduplication. If the members do not support it, the request fails.
+	// dedupRequired stores the key in the collection. If that is not possible, the request fails.
 	dedupRequired
 )
 
@@ -85,26 +81,12 @@ func (c *call) chooseDedup() error {
 	case where != "":
 		c.dedup = dedupRequired
 	case key == "" || c.route.kind == nil:
-	case pinnedServer(c.http) != "" || isFromEarlierClient(c.http, key) || c.idempotency.has(c):
+	case pinnedServer(c.http) != "" || c.idempotency.has(c):
 		c.dedup = dedupIfActive
 	default:
-		c.dedup = dedupPreferred
+		c.dedup = dedupRequired
 	}
 	return nil
-}
-
-// The idempotency keys of the Python and JavaScript clients of earlier releases.
-var (
-	earlierPythonKey     = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$`)
-	earlierJavaScriptKey = regexp.MustCompile(`^[0-9a-f]{32}$`)
-)
-
-// isFromEarlierClient reports whether a request appears to come from a client of an earlier release, which pins only its
-// retries. Such a client must not activate deduplication, because that locks earlier releases out of the collection.
-// The Python client sends no User-Agent, and the JavaScript client uses fetch, which sends Accept-Language.
-func isFromEarlierClient(r *http.Request, key string) bool {
-	return r.UserAgent() == "" && earlierPythonKey.MatchString(key) ||
-		r.Header.Get("Accept-Language") != "" && earlierJavaScriptKey.MatchString(key)
 }
 
 // mustPin returns the error for a key that cannot be stored in a collection.
@@ -114,7 +96,7 @@ func mustPin(reason string) error {
 	return p
 }
 
-// isUnsupported reports whether a write was rejected because a member may run an earlier release.
+// isUnsupported reports whether a write was rejected because a member does not support it.
 func isUnsupported(err error) bool { return errors.Is(err, groups.ErrUnsupportedByMember) }
 
 // execute runs a call whose body has been read. It calls free once the request's slots are no longer needed.
@@ -135,15 +117,13 @@ func (c *call) execute(free func()) (res response, err error) {
 	if c.idempotencyKey == "" {
 		return c.run(ctx)
 	}
-	if c.dedup >= dedupPreferred {
-		if res, err = c.run(ctx); !isUnsupported(err) {
-			c.final = err == nil && res.value != nil || err != nil && toProblem(err).final
-			return res, err
-		}
-		if c.dedup == dedupRequired {
+	if c.dedup == dedupRequired {
+		res, err = c.run(ctx)
+		if isUnsupported(err) {
 			return response{}, mustPin(err.Error())
 		}
-		c.dedup = dedupNone
+		c.final = err == nil && res.value != nil || err != nil && toProblem(err).final
+		return res, err
 	}
 	handedOver = true
 	return c.idempotency.do(ctx, c, free)

@@ -5,13 +5,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestMapWritesRepeatAtAnyServer(t *testing.T) {
@@ -119,12 +115,12 @@ func TestConcurrentAttemptsShareTheGrant(t *testing.T) {
 	})
 }
 
-// Requests that worked with earlier releases do not lock those releases out, and their leases outlive the server.
+// Pinned requests and those without a key do not activate deduplication, and their leases outlive the server.
 func TestPlainRequestsActivateNothing(t *testing.T) {
 	withCluster(t, []*kind{queueKind, lockKind}, func(c *cluster) {
 		c.want(0, 200, "", "PUT queues/c?key=a", "1", idempotencyKeyHeader, "pinned", serverHeader, c.handlers[0].(*server).id)
-		c.want(0, 200, "", "PUT queues/c?key=b", "1", idempotencyKeyHeader, "0b1f6e0c-4c5d-4f7e-8a9b-0c1d2e3f4a5b")
-		c.want(0, 200, "", "PUT queues/c?key=c", "1", idempotencyKeyHeader, strings.Repeat("0f", 16), "User-Agent", "node", "Accept-Language", "*")
+		c.want(0, 200, "", "PUT queues/c?key=b", "1")
+		c.want(0, 200, "", "PUT queues/c?key=c", "1")
 		job := "POST queues/c/jobs/" + c.want(outsider, 200, `"key":"a"`, "POST queues/c/take?lease=1m", "").id()
 		lease := "POST locks/c/leases/" + c.want(outsider, 200, "", "POST locks/c/acquire?lease=1m", "").id()
 		c.Close(outsider)
@@ -152,38 +148,19 @@ func TestPlainRequestsActivateNothing(t *testing.T) {
 	})
 }
 
-// With a member of an earlier release, a server replicates the collection and keeps idempotency keys in memory.
-func TestEarlierRelease(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{Sim: testnet.Simulated(t, 2), t: t}
-		earlier := c.Add(func(cfg *node.Config) error {
-			newHost := cfg.NewHost
-			cfg.NewHost = func(host transport.Config) (transport.Host, error) {
-				host.Versions = transport.Versions{Min: 1, Max: transport.VersionManagedQueues - 1}
-				return newHost(host)
-			}
-			return nil
+// A key is stored in the collection, whatever its form and whichever other headers the request has or lacks.
+func TestBareKeyAppliesOnceAtAnyServer(t *testing.T) {
+	for name, headers := range map[string][]string{
+		"UUID without User-Agent": {idempotencyKeyHeader, "0b1f6e0c-4c5d-4f7e-8a9b-0c1d2e3f4a5b"},
+		"hexadecimal from fetch":  {idempotencyKeyHeader, strings.Repeat("0f", 16), "User-Agent", "node", "Accept-Language", "*"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, []*kind{mapKind}, func(c *cluster) {
+				for _, node := range []int{0, 1, outsider} {
+					c.want(node, 200, `{"value":5,`, "POST maps/c/add?key=a", "5", headers...)
+				}
+				c.want(2, 200, `[{"key":"a","value":5}]`, "GET maps/c?strong", "")
+			})
 		})
-		must[*collections.PriorityQueue[collections.JSON, collections.JSON, collections.JSON]](t)(
-			collections.NewPriorityQueue[collections.JSON, collections.JSON, collections.JSON](earlier, "c", collections.Voter()))
-		must[*collections.Lock](t)(collections.NewLock(earlier, "c"))
-		c.DiscoverAll(t.Context())
-		c.handlers[0], c.handlers[1] = quietHandler(c.Node(0)), quietHandler(c.Node(1))
-		time.Sleep(5 * time.Second)
-		if err := Ready(t.Context(), c.handlers[0]); err != nil || len(c.Node(0).Status().Groups) > 0 {
-			t.Errorf("the readiness check returned %v, and the node has %d groups", err, len(c.Node(0).Status().Groups))
-		}
-
-		c.want(0, 200, `[]`, "GET queues/c", "")
-		c.want(0, 400, `"pin":true`, "POST queues/c", "1", keyed("k")...)
-		first := c.want(0, 200, `"key":`, "POST queues/c", "1", idempotencyKeyHeader, "k")
-		c.want(0, 200, first.body, "POST queues/c", "1", idempotencyKeyHeader, "k")
-		c.want(0, 200, first.body, "POST queues/c", "1", idempotencyKeyHeader, "k", serverHeader, c.handlers[0].(*server).id)
-		job := "POST queues/c/jobs/" + c.want(0, 200, `"attempt":1`, "POST queues/c/take", "").id()
-		c.want(1, 400, "failed_precondition", job+"/fail?permanent", "")
-		c.want(1, 200, "", job+"/fail?backoff", "")
-		c.want(1, 200, `"ready":0,"delayed":1,`, "GET queues/c/jobs/stats", "")
-		c.want(1, 200, "", "POST locks/c/leases/"+c.want(0, 200, "", "POST locks/c/acquire", "").id()+"/release", "")
-	})
+	}
 }

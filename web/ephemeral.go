@@ -16,7 +16,7 @@ const freeKeyInterval = 200 * time.Millisecond
 func ephemeralRoutes() []*route {
 	return []*route{
 		{method: "POST", path: "api/maps/{name}/{key}/ephemeral", summary: "Create an entry that is removed when its lease ends; responds with 409 if the key does not become free in time",
-			serve: putEphemeral, request: anyValue{}, response: held{}, claims: true, queryKeyOnly: true, params: []param{leaseParam, waitParam, timeoutParam}},
+			serve: putEphemeral, request: anyValue{}, response: held{}, claims: true, params: []param{leaseParam, waitParam, timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/leases/{id}/update", summary: "Replace the value of an ephemeral entry, and keep its lease",
 			serve: updateEphemeral, request: anyValue{}, response: outcome{}, params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/leases/{id}/extend", summary: "Extend the lease of an ephemeral entry",

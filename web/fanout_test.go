@@ -81,7 +81,7 @@ func TestManySubscribers(t *testing.T) {
 	h := Handler(gateway).(*server)
 	h.limits.perSecond, h.limits.burst = 1e6, 1e6
 	c := serveHandler(t, gateway, h)
-	c.want(200, "0", "GET", "api/maps/m/n", "")
+	c.want(200, "0", "GET", "api/maps/m?key=n", "")
 	number := *subscribersFlag
 	alone := latency(t, c)
 	before, beforeRSS := memory()
@@ -148,7 +148,7 @@ func latency(t *testing.T, c *client) (times []time.Duration) {
 	t.Helper()
 	for range min(max(*subscribersFlag/10, 100), 400) {
 		start := time.Now()
-		res, err := c.http.Get(c.base + "api/maps/m/n")
+		res, err := c.http.Get(c.base + "api/maps/m?key=n")
 		if err != nil {
 			t.Error(err)
 			break

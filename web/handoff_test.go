@@ -17,8 +17,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -459,38 +457,5 @@ func TestConcurrentHandoffs(t *testing.T) {
 			t.Errorf("%d jobs have run", n)
 		}
 		p.wantEmpty(atLeader)
-	})
-}
-
-// A member of an earlier release gets no AwaitPush, and its jobs still reach the worker.
-func TestNoHandoffFromEarlierRelease(t *testing.T) {
-	t.Parallel()
-	earlier := func(c *node.Config) error {
-		newHost := c.NewHost
-		c.NewHost = func(config transport.Config) (transport.Host, error) {
-			config.Versions = transport.Versions{Min: 1, Max: transport.VersionHandoff - 1}
-			return newHost(config)
-		}
-		return nil
-	}
-	synctest.Test(t, func(t *testing.T) {
-		const worker, producer = 0, 1
-		p := &jobPath{idleQueue: &idleQueue{cluster: &cluster{Sim: testnet.Simulated(t, 1), t: t}, registry: prometheus.NewRegistry()}}
-		p.Add(earlier, mosaik.WithMetrics(p.registry))
-		p.Add()
-		p.DiscoverAll(t.Context())
-		for i, n := range p.Nodes() {
-			p.handlers[i] = quietHandler(n)
-			valueOf[any](t)(queueKind.Replica(n, "c", collections.Voter(), collections.ExpectMembers(3)))
-		}
-		time.Sleep(10 * time.Second)
-		for range 3 {
-			taken := p.wait(t.Context(), worker)
-			p.push(producer)
-			p.done(worker, <-taken)
-		}
-		if n := p.sum("mosaik_collections_client_requests_total"); n != 0 {
-			t.Errorf("the member has received %v requests", n)
-		}
 	})
 }

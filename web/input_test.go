@@ -43,7 +43,7 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 				t.Errorf("%s: the map has %q for the key %.40q", path, v, key)
 			}
 		}
-		c.want(200, `"ok":false`, "PUT", "api/maps/%EF%BB%BFa%2Fb%20c%0A/name", "v") // Names are normalized.
+		c.want(200, `"ok":false`, "PUT", "api/maps/%EF%BB%BFa%2Fb%20c%0A?key=name", "v") // Names are normalized.
 		c.want(400, "0xff", "PUT", at+"/%FF", "v")
 		c.want(404, "%2F", "GET", at+"/a/b", "")
 		c.want(404, "unknown path", "GET", at+"/", "")
@@ -98,13 +98,13 @@ func TestBodyEncodings(t *testing.T) {
 			c.want(200, "", "PUT", "api/maps/"+x.of+"/k", x.body, "Content-Type", x.kind)
 			c.want(200, x.want, "GET", "api/maps/"+x.of+"/k", "")
 		}
-		c.want(400, `"field":"Content-Type"`, "PUT", "api/maps/texts/k", `"q"`, "Content-Type", "application/json, application/json")
+		c.want(400, `"field":"Content-Type"`, "PUT", "api/maps/texts?key=k", `"q"`, "Content-Type", "application/json, application/json")
 
 		// Clients would retry these requests if the status were 429 or 503.
 		long := strings.Repeat("x", 5<<20)
-		c.want(413, `"effect":"none"`, "PUT", "api/maps/texts/k", long)
+		c.want(413, `"effect":"none"`, "PUT", "api/maps/texts?key=k", long)
 		c.want(413, `"effect":"none"`, "POST", "api/functions/count", long)
-		c.want(507, `"effect":"none"`, "PUT", "api/maps/files/k", long[:2000])
+		c.want(507, `"effect":"none"`, "PUT", "api/maps/files?key=k", long[:2000])
 	})
 }
 
@@ -118,7 +118,7 @@ func TestUploadTimeoutAndRateLimit(t *testing.T) {
 		c := serveHandler(t, gateway, h)
 		body, feed := io.Pipe()
 		defer feed.Close()
-		req, err := http.NewRequestWithContext(t.Context(), "PUT", c.base+"api/maps/m/a", body)
+		req, err := http.NewRequestWithContext(t.Context(), "PUT", c.base+"api/maps/m?key=a", body)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,15 +195,15 @@ func TestIdempotencyKey(t *testing.T) {
 		}))
 		h := Handler(gateway).(*server)
 		c := serveHandler(t, gateway, h)
-		first := c.want(200, `{"value":1,"ok":false,`, "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k1")
-		if again := c.want(200, "", "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k1"); again != first {
+		first := c.want(200, `{"value":1,"ok":false,`, "POST", "api/maps/m/add?key=a", "1", "Idempotency-Key", "k1")
+		if again := c.want(200, "", "POST", "api/maps/m/add?key=a", "1", "Idempotency-Key", "k1"); again != first {
 			t.Errorf("got %s, and then %s", first, again)
 		}
-		c.want(200, `{"value":2,`, "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k2")
-		c.want(422, `"field":"Idempotency-Key"`, "POST", "api/maps/m/a/add", "2", "Idempotency-Key", "k1")
-		c.want(404, "", "POST", "api/maps/none/a/add", "2", "Idempotency-Key", "k3")
+		c.want(200, `{"value":2,`, "POST", "api/maps/m/add?key=a", "1", "Idempotency-Key", "k2")
+		c.want(422, `"field":"Idempotency-Key"`, "POST", "api/maps/m/add?key=a", "2", "Idempotency-Key", "k1")
+		c.want(404, "", "POST", "api/maps/none/add?key=a", "2", "Idempotency-Key", "k3")
 		// The key is free, because its first request had no effect.
-		c.want(200, "", "POST", "api/maps/m/a/add", "2", "Idempotency-Key", "k3")
+		c.want(200, "", "POST", "api/maps/m/add?key=a", "2", "Idempotency-Key", "k3")
 
 		ctx, disconnect := context.WithCancel(t.Context())
 		req, err := http.NewRequestWithContext(ctx, "POST", c.base+"api/functions/slow", strings.NewReader("x"))

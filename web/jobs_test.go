@@ -145,7 +145,6 @@ func TestFailSeparatesTraceback(t *testing.T) {
 		c, _ := serveQueue(t, true)
 		for body, want := range map[string]string{
 			`{"message":"a\nb","traceback":"c"}`: `"last_error":"a\nb","traceback":"c"`,
-			`"a\n    at f (f.js:1:2)"`:           `"last_error":"a","traceback":"    at f (f.js:1:2)"`, // from a client of v0.8
 			`"a\n    at least 3"`:                `"last_error":"a\n    at least 3","finished_at"`,
 		} {
 			c.want(200, "", "PUT", "api/queues/q?key=a", "x")

@@ -36,14 +36,14 @@ func TestSetsListsAndCells(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := serve(t, gateway)
-		c.want(200, `{"value":"red","ok":true,`, "PUT", "api/sets/tags/red", "")
+		c.want(200, `{"value":"red","ok":true,`, "PUT", "api/sets/tags?key=red", "")
 		c.want(200, `"ok":true`, "PUT", "api/sets/tags?key=..", "")
-		c.want(200, `true`, "GET", "api/sets/tags/red", "")
+		c.want(200, `true`, "GET", "api/sets/tags?key=red", "")
 		c.want(200, `true`, "GET", "api/sets/tags?key=..", "")
-		c.want(404, `not_found`, "GET", "api/sets/tags/blue", "")
+		c.want(404, `not_found`, "GET", "api/sets/tags?key=blue", "")
 		c.want(200, `{"elements":["..","red"],`, "GET", "api/sets/tags", "")
 		c.want(200, `{"elements":["red"],`, "GET", "api/sets/tags?after=..", "")
-		c.want(200, `"ok":true`, "DELETE", "api/sets/tags/red", "")
+		c.want(200, `"ok":true`, "DELETE", "api/sets/tags?key=red", "")
 
 		c.want(200, `"ok":true`, "POST", "api/lists/songs", "first")
 		c.want(200, `"ok":true`, "POST", "api/lists/songs", `"quotes" stay`)
@@ -89,9 +89,9 @@ func TestQueues(t *testing.T) {
 		}
 		c.want(204, "", "POST", "api/queues/mails/take", "")
 		c.want(400, `"field":"lease"`, "POST", "api/queues/mails/take?lease=1ms", "")
-		c.want(200, `"ok":false`, "PUT", "api/queues/mails/a?priority=1", "to ann")
-		c.want(200, `"ok":false`, "PUT", "api/queues/mails/b?priority=5", "to bob")
-		c.want(200, `"to ann"`, "GET", "api/queues/mails/a", "")
+		c.want(200, `"ok":false`, "PUT", "api/queues/mails?key=a&priority=1", "to ann")
+		c.want(200, `"ok":false`, "PUT", "api/queues/mails?key=b&priority=5", "to bob")
+		c.want(200, `"to ann"`, "GET", "api/queues/mails?key=a", "")
 		j := take("")
 		if string(j.Key) != `"b"` || string(j.Value) != `"to bob"` || j.Attempt != 1 || j.Lease != 30_000 {
 			t.Errorf("got %+v", j)
@@ -103,7 +103,7 @@ func TestQueues(t *testing.T) {
 		j = take("?wait=5s&lease=10s")
 		c.want(200, `"ok":true`, "POST", "api/queues/mails/jobs/"+j.ID+"/return?delay=1h", "")
 		c.want(204, "", "POST", "api/queues/mails/take", "")
-		c.want(200, `"ok":true`, "POST", "api/queues/mails/a/retry", "")
+		c.want(200, `"ok":true`, "POST", "api/queues/mails/retry?key=a", "")
 		j = take("")
 		if string(j.Key) != `"a"` {
 			t.Errorf("got %+v", j)
@@ -230,17 +230,17 @@ func TestWriteAfterSchemaUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := serve(t, gateway)
-		c.want(200, `"ok":false`, "PUT", "api/maps/prices/b", `{"Amount":2}`)
-		c.want(400, `"field":"Shop"`, "PUT", "api/maps/prices/b", `{"Shop":"x"}`)
+		c.want(200, `"ok":false`, "PUT", "api/maps/prices?key=b", `{"Amount":2}`)
+		c.want(400, `"field":"Shop"`, "PUT", "api/maps/prices?key=b", `{"Shop":"x"}`)
 		later := must[*collections.Map[string, grown]](t)(collections.NewMap[string, grown](gateway, "prices"))
 		if _, err := later.Put(t.Context(), "c", grown{Shop: "y"}); err != nil {
 			t.Fatal(err)
 		}
-		c.want(200, `"ok":true`, "PUT", "api/maps/prices/b", `{"Shop":"x"}`)
+		c.want(200, `"ok":true`, "PUT", "api/maps/prices?key=b", `{"Shop":"x"}`)
 		if v, ok := later.Get("b"); !ok || v.Shop != "x" {
 			t.Errorf("got %+v, %v", v, ok)
 		}
-		c.want(400, `"field":"Shops"`, "PUT", "api/maps/prices/b", `{"Shops":"x"}`)
+		c.want(400, `"field":"Shops"`, "PUT", "api/maps/prices?key=b", `{"Shops":"x"}`)
 	})
 }
 
@@ -254,10 +254,10 @@ func TestUntypedCollections(t *testing.T) {
 		must[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](program, "jobs", collections.Voter()))
 		c := serve(t, gateway)
 		c.want(200, `{"entries":[],`, "GET", "api/maps/notes", "")
-		c.want(404, `has no 12`, "GET", "api/maps/notes/12", "")
-		c.want(200, `"ok":false`, "PUT", "api/maps/notes/12", "12")
+		c.want(404, `has no 12`, "GET", "api/maps/notes?key=12", "")
+		c.want(200, `"ok":false`, "PUT", "api/maps/notes?key=12", "12")
 		c.want(200, `{"entries":[{"key":"12","value":"12"}],`, "GET", "api/maps/notes", "")
-		c.want(200, `"ok":false`, "PUT", "api/queues/jobs/a?priority=7", "x")
+		c.want(200, `"ok":false`, "PUT", "api/queues/jobs?key=a&priority=7", "x")
 		c.want(200, `{"entries":[{"priority":7,"key":"a","value":"x",`, "GET", "api/queues/jobs", "")
 	})
 }

@@ -83,14 +83,14 @@ func listings(t *testing.T, random *rand.Rand) (*client, []listing) {
 	}
 	leases, offsets := make(map[string]string), make(map[string]int)
 	return c, []listing{
-		{"map", "api/maps/c?", byKey("PUT", "maps/c/", "v"), byKey("DELETE", "maps/c/", ""), "entries", "key"},
-		{"set", "api/sets/c?", byKey("PUT", "sets/c/", ""), byKey("DELETE", "sets/c/", ""), "elements", ""},
+		{"map", "api/maps/c?", byKey("PUT", "maps/c?key=", "v"), byKey("DELETE", "maps/c?key=", ""), "entries", "key"},
+		{"set", "api/sets/c?", byKey("PUT", "sets/c?key=", ""), byKey("DELETE", "sets/c?key=", ""), "elements", ""},
 		{"list", "api/lists/c?",
 			func(name string, at int) { send("POST", fmt.Sprint("lists/c/", at), name) },
 			func(_ string, at int) { send("DELETE", fmt.Sprint("lists/c/", at), "") }, "elements", ""},
-		{"queue", "api/queues/all?", func(name string, _ int) { push("all", name) }, byKey("DELETE", "queues/all/", ""), "entries", "key"},
+		{"queue", "api/queues/all?", func(name string, _ int) { push("all", name) }, byKey("DELETE", "queues/all?key=", ""), "entries", "key"},
 		{"dead letters", "api/queues/failed?state=failed&", settle("failed", "/fail?permanent", "bad"),
-			byKey("DELETE", "queues/failed/", ""), "entries", "key"},
+			byKey("DELETE", "queues/failed?key=", ""), "entries", "key"},
 		{"completed jobs", "api/queues/completed/jobs/completed?", settle("completed", "/done", ""), nil, "entries", "key"},
 		{"keyed lock", "api/keyedlocks/c?",
 			func(name string, _ int) {
@@ -234,7 +234,7 @@ func TestQueueListingByPosition(t *testing.T) {
 	vtime.Run(t, func(t *testing.T) {
 		c, _ := serveQueue(t, false)
 		for _, key := range []string{"a", "b", "c", "d", "e"} {
-			c.want(200, "", "PUT", "api/queues/q/"+key, "v")
+			c.want(200, "", "PUT", "api/queues/q?key="+key, "v")
 		}
 		l, after := listing{path: "api/queues/q?", field: "entries", key: "key"}, "1"
 		for i, want := range []string{"b", "c", "d"} {
@@ -244,12 +244,10 @@ func TestQueueListingByPosition(t *testing.T) {
 			}
 			after = next
 		}
-		const first, position, cursor = "api/queues/q?limit=1&strong=true", `"next":"1",`, `"next":"1.`
+		const first, position = "api/queues/q?limit=1&strong=true", `"next":"1",`
 		c.want(200, position, "GET", first, "")
-		c.want(200, position, "GET", first, "", "User-Agent", "node")
-		c.want(200, position, "GET", first, "", "User-Agent", "", "Accept-Encoding", "identity")
-		c.want(200, cursor, "GET", first, "", "User-Agent", "node", "Cache-Control", "no-cache")
-		c.want(200, cursor, "GET", first, "", "User-Agent", "", "Accept-Encoding", "")
+		c.want(200, position, "GET", first, "", "User-Agent", "node", "Cache-Control", "no-cache")
+		c.want(200, position, "GET", first, "", "User-Agent", "", "Accept-Encoding", "")
 		for _, damaged := range []string{"x", "-1", "2.AA", after[:len(after)-1], "1" + after} {
 			c.want(400, `"field":"after"`, "GET", "api/queues/q?after="+damaged, "")
 		}

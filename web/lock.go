@@ -51,9 +51,9 @@ func lockRoutes() []*route {
 		keyedLockKind.listRoute(),
 		{method: "GET", path: "api/keyedlocks/{name}", summary: "List the held keys in order", serve: listHolders, response: holders{},
 			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
-		{method: "GET", path: "api/keyedlocks/{name}/{key}", summary: "Show the holder of a key", serve: showLock, response: holder{}, queryKeyOnly: true, params: read},
+		{method: "GET", path: "api/keyedlocks/{name}/{key}", summary: "Show the holder of a key", serve: showLock, response: holder{}, params: read},
 		{method: "POST", path: "api/keyedlocks/{name}/{key}/acquire", summary: "Acquire a key; responds with 409 if it does not become free in time", serve: acquire, response: held{},
-			claims: true, queryKeyOnly: true, params: acquiring},
+			claims: true, params: acquiring},
 	}
 	for _, k := range []*kind{lockKind, keyedLockKind} {
 		lease := "api/" + k.path + "/{name}/leases/{id}"

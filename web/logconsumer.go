@@ -72,10 +72,9 @@ type logJob struct {
 	Lease     int64  `json:"lease_ms"`
 	LastError string `json:"last_error,omitempty"`
 	Traceback string `json:"traceback,omitempty"`
-	// Identity is the item parameter of the writes that must take effect once for this item.
+	// Identity distinguishes this item from all others, and is the same in all attempts.
 	Identity collections.ItemIdentity `json:"identity,omitempty"`
-	// More reports that a jobBatch could claim further items. Only a take sets it. A field named ready would make the clients of
-	// v0.13 and earlier send batches, although they do not report the losses in the responses.
+	// More reports that a jobBatch could claim further items. Only a take sets it.
 	More bool `json:"more,omitempty"`
 }
 

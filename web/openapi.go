@@ -85,14 +85,11 @@ func (s *server) openAPIDocument(resources []typedResource) object {
 			}
 		}
 	}
-	for _, r := range s.routes {
-		if !r.queryKeyOnly {
-			addRoute(r, r.path)
-		}
-	}
-	for _, r := range s.routes { // Added last, so that they never take the ID of an operation above.
-		if path := r.queryKeyPath(); path != "" {
-			addRoute(r, path)
+	for _, hasKey := range []bool{false, true} { // This order decides which operation gets an ID without a suffix.
+		for _, r := range s.routes {
+			if slices.Contains(r.segments, keySegment) == hasKey {
+				addRoute(r, r.urlPath())
+			}
 		}
 	}
 	components := object{"schemas": schemas.All(), "headers": responseHeaders}
@@ -132,8 +129,7 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 			params = append(params, object{"name": strings.TrimSuffix(name, "}"), "in": "path", "required": true, "schema": object{"type": "string"}})
 		}
 	}
-	keyInPath := strings.Contains(path, keySegment)
-	if !keyInPath && slices.Contains(r.segments, keySegment) {
+	if slices.Contains(r.segments, keySegment) {
 		params = append(params, object{"name": keyParam, "in": "query", "required": true, "schema": stringParam.schema(),
 			"description": "The key: unquoted if the collection has string keys, and JSON otherwise."})
 	}
@@ -162,11 +158,6 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 			"description": "The value from an earlier response, for a request that only one server can deduplicate, such as a function call. Send the same value with every attempt of a request: any other server rejects the request with 409."})
 	}
 	out := object{"operationId": id, "summary": r.summary, "parameters": params}
-	if keyInPath {
-		out["deprecated"] = true
-		out["description"] = "Use " + r.method + " /" + r.queryKeyPath() + " with the query parameter key. " +
-			"Behind a proxy that decodes paths, a key in the path that contains ../ addresses another collection."
-	}
 	switch r.request {
 	case nil:
 	case anyValue{}:

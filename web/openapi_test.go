@@ -36,7 +36,7 @@ func TestOpenAPI(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := serve(t, gateway)
-		c.want(200, `"ok":true`, "PUT", "api/maps/stock/a", `{"Amount":1}`)
+		c.want(200, `"ok":true`, "PUT", "api/maps/stock?key=a", `{"Amount":1}`)
 		if text := c.want(200, "", "GET", "api/openapi.json", ""); strings.Contains(text, "/api/maps/sold") {
 			t.Error("the node has opened a collection of another node without a request for it")
 		}
@@ -70,11 +70,7 @@ func TestOpenAPI(t *testing.T) {
 			}
 		}
 		for _, r := range routes() {
-			path := r.path
-			if r.queryKeyOnly {
-				path = r.queryKeyPath()
-			}
-			o, ok := doc.Paths["/"+path][strings.ToLower(r.method)]
+			o, ok := doc.Paths["/"+r.urlPath()][strings.ToLower(r.method)]
 			params := strings.Count(r.path, "{") + len(r.params)
 			if r.conditional {
 				params += 2
@@ -91,8 +87,8 @@ func TestOpenAPI(t *testing.T) {
 			}
 		}
 		for path, field := range map[string]string{
-			"post /api/functions/ask": `"Text"`, "post /api/functions/count%20it": `"integer"`, "post /api/streams/prices": `"Currency"`, "put /api/maps/stock/{key}": `"Currency"`,
-			"put /api/maps/sold/{key}": `"Currency"`,
+			"post /api/functions/ask": `"Text"`, "post /api/functions/count%20it": `"integer"`, "post /api/streams/prices": `"Currency"`, "put /api/maps/stock": `"Currency"`,
+			"put /api/maps/sold": `"Currency"`,
 		} {
 			method, at, _ := strings.Cut(path, " ")
 			if got := doc.Paths[at][method].RequestBody.Content["application/json"].Schema; !strings.Contains(string(got), field) {
@@ -107,7 +103,7 @@ func TestOpenAPI(t *testing.T) {
 	})
 }
 
-// The document prefers keys in the query, and describes the headers for conditional writes and retries.
+// The document has keys only in the query, and describes the headers for conditional writes and retries.
 func TestOpenAPIKeysAndHeaders(t *testing.T) {
 	t.Parallel()
 	s := newServer(nil)
@@ -121,7 +117,6 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 	}
 	var doc struct {
 		Paths map[string]map[string]struct {
-			Deprecated bool
 			Parameters []parameter
 			Responses  map[string]struct{ Headers map[string]any }
 		}
@@ -129,14 +124,10 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 	if err := json.Unmarshal(text, &doc); err != nil {
 		t.Fatal(err)
 	}
-	withKey := 0
 	for path, operations := range doc.Paths {
 		for method, o := range operations {
-			if o.Deprecated != strings.Contains(path, "{key}") {
-				t.Errorf("%s %s: deprecated is %v", method, path, o.Deprecated)
-			}
-			if o.Deprecated {
-				withKey++
+			if strings.Contains(path, keySegment) {
+				t.Errorf("%s %s has the key in the path", method, path)
 			}
 			for status, r := range o.Responses {
 				if r.Headers["Mosaik-Server"] == nil {
@@ -149,13 +140,8 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 			r, parts, err := s.findRoute(strings.ToUpper(method), path[1:], url.Values{"key": {"../k"}})
 			if err != nil || parts["key"] != "../k" || !strings.Contains(r.path, "{key}") {
 				t.Errorf("%s %s: the server does not accept the key: %v, %v", method, path, parts, err)
-			} else if !r.queryKeyOnly {
-				withKey--
 			}
 		}
-	}
-	if withKey != 0 {
-		t.Errorf("%d operations with the key in the path have no replacement", withKey)
 	}
 	for _, path := range []string{"/api/maps/{name}/get", "/api/maps/stock/get", "/api/cells/{name}", "/api/lists/{name}/{position}"} {
 		if doc.Paths[path]["get"].Responses["200"].Headers["ETag"] == nil {

@@ -16,8 +16,8 @@ func TestOptionsListsAllowedMethods(t *testing.T) {
 			client      *client
 			path, allow string
 		}{
-			{all, "api/maps/m/a", "GET, HEAD, PUT, DELETE, OPTIONS"}, {all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"},
-			{reader, "api/maps/m/a", "GET, HEAD, OPTIONS"}, {reader, "api/status", "GET, HEAD, OPTIONS"},
+			{all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"}, {all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"},
+			{reader, "api/maps/m?key=a", "GET, HEAD, OPTIONS"}, {reader, "api/status", "GET, HEAD, OPTIONS"},
 			{reader, "api/functions/f", "OPTIONS"},
 		} {
 			if res, text := c.client.do("OPTIONS", c.path, ""); res.StatusCode != 204 || res.Header.Get("Allow") != c.allow {

@@ -9,8 +9,7 @@ import (
 
 // pageCursor is the after parameter of a queue or a list. Its text is POSITION or POSITION.TOKEN.CHECKSUM.
 //
-// A position alone skips or repeats elements when earlier ones are removed or added, and the token prevents that. Servers of
-// v0.13 and earlier accept only a position, so a client that reaches one of them can continue with the first part. Without the
+// A position alone skips or repeats elements when earlier ones are removed or added, and the token prevents that. Without the
 // checksum, a truncated token or the token of another collection would silently select a wrong page.
 type pageCursor struct {
 	position int
@@ -38,14 +37,4 @@ func (c *call) afterCursor() (p pageCursor, given bool, err error) {
 		return p, false, invalidf("after", "after must be a non-negative integer, or a value from the previous page of this collection, not %.80q", text)
 	}
 	return p, true, nil
-}
-
-// passesNextUnchanged reports whether a listing appears to come from the Python or the JavaScript client, whose earlier releases
-// know only the field next. Other programs may use that field as a number, so the test includes the headers that distinguish the
-// clients from http.client and from a plain fetch. Both clients always send the parameter strong.
-func (c *call) passesNextUnchanged() bool {
-	agent, header := c.http.UserAgent(), c.http.Header
-	isPython := agent == "" && header.Get("Accept-Encoding") == ""
-	isNode := agent == "node" && header.Get("Cache-Control") == "no-cache"
-	return c.params.hasAny(strongParam) && (isPython || isNode)
 }

@@ -22,10 +22,6 @@ func TestDeletePrefix(t *testing.T) {
 		}
 		c.once(200, `"value":2,"ok":true`, request+"?prefix=a/", "")
 		c.want(0, 200, `[{"key":"a0","value":3}]`, "GET maps/c", "")
-		for _, key := range []string{"delete-prefix", "ephemeral", "leases"} { // The routes do not hide these keys.
-			c.want(0, 200, "", "PUT maps/c/"+key, "7")
-			c.want(0, 200, "7", "GET maps/c/"+key, "")
-		}
 
 		numbers := must[*collections.Map[int, price]](c.t)(collections.NewMap[int, price](c.Node(0), "numbers"))
 		mustSucceed[collections.Outcome[price]](c.t)(numbers.Put(c.t.Context(), 1, price{}))

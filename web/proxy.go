@@ -3,10 +3,7 @@ package web
 import (
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
-
-	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // proxyHeaders are the request headers that reverse proxies add.
@@ -48,7 +45,7 @@ func proxyEvidence(r *http.Request) string {
 }
 
 // checkOriginalPath returns an error if the proxy reports a path in which it has decoded slashes or resolved dot
-// segments. The request would then address a different key or collection than the client intended. Other rewrites, such
+// segments. The request would then address a different collection than the client intended. Other rewrites, such
 // as a removed prefix, are allowed.
 func checkOriginalPath(r *http.Request) error {
 	original, _, _ := strings.Cut(r.Header.Get(originalURIKey), "?")
@@ -59,7 +56,7 @@ func checkOriginalPath(r *http.Request) error {
 	if sent <= received {
 		return nil
 	}
-	return invalidf(originalURIHeader, "a proxy has changed the meaning of the path %.80q: pass the key in the query parameter key, "+
+	return invalidf(originalURIHeader, "a proxy has changed the meaning of the path %.80q: use names without slashes, "+
 		"or configure the proxy to forward the path without decoding it", original)
 }
 
@@ -71,20 +68,6 @@ func ambiguousSegments(escaped string) (n int) {
 		}
 	}
 	return n
-}
-
-// warnKeyInPath logs one warning per handler if a request has its key in the path and came through a proxy that does
-// not report the original path. The server cannot tell whether that proxy has changed the path.
-func (c *call) warnKeyInPath(query url.Values) {
-	if !slices.Contains(c.route.segments, keySegment) || query.Has(keyParam) || c.http.Header.Get(originalURIKey) != "" {
-		return
-	}
-	if evidence := proxyEvidence(c.http); evidence != "" {
-		c.keyInPathWarning.Do(func() {
-			node.Of(c.net).Logger.Warn("a request through a proxy has its key in the path: if the proxy decodes paths, a key that contains ../ "+
-				"addresses another collection; pass keys in the query parameter key", "route", c.route.method+" "+c.route.path, "proxy", evidence)
-		})
-	}
 }
 
 // escapedPath returns the path of u with its encoded slashes intact. [url.URL.EscapedPath] alone turns them into separators

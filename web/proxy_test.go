@@ -2,7 +2,6 @@ package web
 
 import (
 	"bytes"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -10,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -83,29 +81,28 @@ func (b *logBuffer) count(part string) int {
 	return strings.Count(b.text.String(), part)
 }
 
-// A request addresses the key that the client meant, or fails if the proxy reports that it has changed the path.
+// A request addresses the collection that the client meant, or fails if the proxy reports that it has changed the path.
 func TestKeysBehindProxy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testKeysBehindProxy)
 }
 
 func testKeysBehindProxy(t *testing.T) {
-	var log logBuffer
-	nodes := testnet.Simulated(t, 0)
-	gateway := nodes.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	gateway := testnet.Simulated(t, 1).Node(0)
 	roles := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "roles"))
+	must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "é|/c"))
 	h := Handler(gateway, Authorize(func(*http.Request) error { return nil }))
 	for _, c := range []struct {
 		original, received string
 		status             int
 	}{
+		{"/ops/api/maps/users%2F..%2Froles?key=ann", "/api/maps/roles?key=ann", 400},
+		{"/ops/api/maps/users%2f%2e%2e%2froles?key=ann&ttl=1h", "/api/maps/roles?key=ann&ttl=1h", 400},
+		{"/ops/api/maps/users/../roles?key=ann", "/api/maps/roles?key=ann", 400},
 		{"/ops/api/maps/users/..%2Froles%2Fann", "/api/maps/roles/ann", 400},
-		{"/ops/api/maps/users/%2e%2e%2froles%2fann?ttl=1h", "/api/maps/roles/ann?ttl=1h", 400},
-		{"/ops/api/maps/users/../roles/ann", "/api/maps/roles/ann", 400},
-		{"/ops/api/maps/roles%2Fann", "/api/maps/roles/ann", 400},
-		{"/ops/api/maps/roles/a%2Fb", "/api/maps/roles/a%2Fb", 200},
+		{"/ops/api/maps/%C3%A9%7C%2Fc?key=a", "/api/maps/%C3%A9%7C%2Fc?key=a", 200},
 		{"/ops/api/maps/roles?key=..%2Fb", "/api/maps/roles?key=..%2Fb", 200},
-		{"/roles/bob", "/api/maps/roles/bob", 200},
+		{"/roles?key=bob", "/api/maps/roles?key=bob", 200},
 	} {
 		wantResponse(t, h, localRequest("PUT", c.received, "admin", "X-Original-URI", c.original), c.status, "")
 	}
@@ -113,20 +110,14 @@ func testKeysBehindProxy(t *testing.T) {
 		t.Errorf("a rejected request has stored %q", role)
 	}
 	wantResponse(t, h, localRequest("GET", "/api/maps/roles/get?key=..%2Fb&strong", "", "Via", "1.1 proxy"), 200, "admin")
-	wantResponse(t, h, localRequest("GET", "/api/maps/roles/get", ""), 404, `has no \"get\"`)
-
-	// An encoded slash stays part of the key when the client leaves another character unescaped.
-	wantResponse(t, h, localRequest("PUT", "/api/maps/roles/é|%2Fc", "reader"), 200, "")
-	wantResponse(t, h, localRequest("GET", "/api/maps/roles?key=%C3%A9%7C%2Fc&strong", ""), 200, "reader")
-
-	const warning = "has its key in the path"
-	for range 2 {
-		wantResponse(t, h, localRequest("DELETE", "/api/maps/roles/bob", "", "Via", "1.1 proxy"), 200, "")
+	for _, request := range []string{"GET roles/get", "GET roles/bob", "PUT roles/bob", "DELETE roles/bob", "POST roles/bob/add"} {
+		method, path, _ := strings.Cut(request, " ")
+		wantResponse(t, h, localRequest(method, "/api/maps/"+path, ""), 400, "pass the key in the query")
 	}
-	nodes.WaitFor("the warning", func() bool { return log.count(warning) > 0 })
-	if n, first := log.count(warning), log.count("DELETE api/maps"); n != 1 || first != 1 {
-		t.Errorf("got %d warnings, %d of them for the DELETE; want one, for the DELETE", n, first)
-	}
+
+	// An encoded slash stays part of the name when the client leaves another character unescaped.
+	wantResponse(t, h, localRequest("PUT", "/api/maps/é|%2Fc?key=a", "reader"), 200, "")
+	wantResponse(t, h, localRequest("GET", "/api/maps/%C3%A9%7C%2Fc?key=a&strong", ""), 200, "reader")
 }
 
 // Pages of allowed origins may send W3C trace context and baggage.

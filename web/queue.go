@@ -104,9 +104,6 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Resume)), page.Cursor)
 		next := pageCursor{after.position - query.Skip + page.Next, token}
 		out.Next, out.Cursor = strconv.Itoa(next.position), c.formatCursor(next)
-		if c.passesNextUnchanged() {
-			out.Next = out.Cursor
-		}
 	}
 	return response{value: out}, err
 }

@@ -8,10 +8,8 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
-	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // This file handles the idempotency keys that name a slot. A client uses a slot for one request at a time, so only the latest
@@ -20,8 +18,7 @@ import (
 const (
 	// slotKeyPrefix starts a key of the form mosaik-slot.NAME.SEQUENCE.NONCE.
 	slotKeyPrefix = "mosaik-slot."
-	// inSlot is the value of idempotencyHeader with which a collection records the slot instead of the key. Servers of
-	// earlier releases reject it.
+	// inSlot is the value of idempotencyHeader with which a collection records the slot instead of the key.
 	inSlot = "slot"
 )
 
@@ -64,16 +61,12 @@ func (c *call) recordsSlot() bool {
 
 // serveInSlot calls the route handler with the slot of the call as the identity of its write.
 func (c *call) serveInSlot(ctx context.Context) (response, error) {
-	slot := parseSlotKey(c.idempotencyKey)
-	slot.ReplayOnly = !c.offersSlots()
-	res, err := c.route.serve(writeid.WithSlot(ctx, slot), c)
+	res, err := c.route.serve(writeid.WithSlot(ctx, parseSlotKey(c.idempotencyKey)), c)
 	switch {
 	case errors.Is(err, writeid.ErrSlotReused), errors.Is(err, collections.ErrKeyReused):
 		return response{}, slotReused()
 	case !errors.Is(err, writeid.ErrSlotSpent):
 		return res, err
-	case slot.ReplayOnly:
-		return response{}, invalidf(idempotencyHeader, "a node runs a release without slots; repeat the request with %s: %s", idempotencyHeader, replicated).asFinal()
 	default:
 		p := errorf(functions.Aborted, "%v; repeat the request with %s: %s", writeid.ErrSlotSpent, idempotencyHeader, replicated)
 		p.Field = idempotencyHeader
@@ -85,21 +78,4 @@ func (c *call) serveInSlot(ctx context.Context) (response, error) {
 func slotReused() *problem {
 	return &problem{Code: codeName(functions.Aborted), Field: idempotencyHeader, Effect: effectUnknown,
 		Message: writeid.ErrSlotReused.Error() + ": this attempt was not applied, but an earlier one may have been"}
-}
-
-// slotOffer is the result of offersSlots for a catalog.
-type slotOffer struct {
-	catalog discovery.Catalog
-	offered bool
-}
-
-// offersSlots reports whether all known nodes support slots. Any node may serve HTTP, and a retry may reach it.
-func (s *server) offersSlots() bool {
-	catalog := s.net.Discovery().Catalog()
-	if last := s.lastSlotOffer.Load(); last != nil && last.catalog == catalog {
-		return last.offered
-	}
-	offered := !node.Of(s.net).Agent.HasPeerWithoutRevision()
-	s.lastSlotOffer.Store(&slotOffer{catalog, offered})
-	return offered
 }

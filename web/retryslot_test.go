@@ -1,15 +1,8 @@
 package web
 
 import (
-	"bytes"
-	"crypto/ed25519"
-	"encoding/binary"
 	"fmt"
-	"slices"
 	"testing"
-
-	"github.com/mosaik-go/mosaik/discovery"
-	"github.com/mosaik-go/mosaik/id"
 )
 
 func slotKey(sequence int) string {
@@ -79,48 +72,5 @@ func TestSlotOfPinnedRequests(t *testing.T) {
 		add(2, 200, `"value":2,`, "1")
 		add(3, 400, "", "{")
 		add(1, 409, "slot was reused", "1")
-	})
-}
-
-// earlierEntry returns the catalog entry of a node that runs v0.9.
-func earlierEntry(t *testing.T, network id.ID) discovery.PeerEntry {
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	entry := discovery.NewEntry(network, discovery.PeerAddr{ID: id.PeerIDOf(key)})
-	//lint:ignore SA1019 Only the encoded form can have another protocol.
-	signed, err := entry.Sign(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sized := func(b []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(b))), b...) }
-	encoded := valueOf[[]byte](t)(signed.MarshalBinary())
-	size, n := binary.Uvarint(encoded)
-	body := bytes.Replace(encoded[n:][:size], sized([]byte("mosaik/1.1")), sized([]byte("mosaik/1")), 1)
-	signature := ed25519.Sign(key, slices.Concat([]byte("mosaik/discovery/entry/1\x00"), network[:], body))
-	if err := signed.UnmarshalBinary(append(sized(body), signature...)); err != nil {
-		t.Fatal(err)
-	}
-	return signed.Entry()
-}
-
-func TestEarlierReleaseSuspendsSlots(t *testing.T) {
-	withCluster(t, []*kind{mapKind, logKind}, func(c *cluster) {
-		const add = "POST maps/c/add?key=a"
-		c.want(0, 200, `"slots"]`, "GET about", "")
-		c.onceInSlot(1, 200, `"value":1,`, add, "1")
-		c.onceInSlot(1, 200, `"first":1`, "POST logs/c/batch", "[1]")
-
-		d := c.Node(0).Discovery()
-		if got := d.Catalog().Local().Protocol(); got != "mosaik/1" {
-			c.t.Errorf("the protocol is %q, want the same as in earlier releases", got)
-		}
-		//lint:ignore SA1019 only Insert adds the entry of a release that does not run here
-		d.Insert(earlierEntry(c.t, d.Catalog().NetworkID()))
-		c.want(0, 200, `"prefixes"]`, "GET about", "")
-		c.want(0, 200, `"value":1,`, add, "1", slotted(1)...)
-		for _, request := range []string{add, "POST logs/c"} {
-			c.want(0, 400, "release without slots", request, "1", slotted(2)...)
-			c.want(outsider, 409, "used up", request, "1", slotted(2)...) // This server has not seen the node yet.
-		}
-		c.want(0, 200, `"value":2,`, add, "1", keyed(slotKey(2))...)
 	})
 }

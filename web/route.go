@@ -35,8 +35,6 @@ type route struct {
 	// claims is set if the route waits for a lease. Such a request is canceled when its client disconnects, even
 	// if it has an Idempotency-Key, and when the server shuts down.
 	claims bool
-	// queryKeyOnly is set if the key must be in the query.
-	queryKeyOnly bool
 	// repeatable is set if a write can be repeated at any server without deduplication. It ignores the Idempotency-Key
 	// and Mosaik-Server headers.
 	repeatable bool
@@ -68,12 +66,12 @@ const (
 	getSegment = "get"
 )
 
-// queryKeyPath returns the path of the route for requests with keyParam. It is empty if the route has no key.
-func (r *route) queryKeyPath() string {
+// urlPath returns the path that the OpenAPI document lists for r. It lacks the key, which is a query parameter.
+func (r *route) urlPath() string {
 	before, after, ok := strings.Cut(r.path, "/"+keySegment)
 	switch {
 	case !ok:
-		return ""
+		return r.path
 	case r.method == http.MethodGet:
 		return before + after + "/" + getSegment
 	default:

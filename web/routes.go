@@ -62,10 +62,21 @@ func (s *server) findRoute(method, path string, query url.Values) (*route, map[s
 	if allowed != nil {
 		return nil, nil, methodNotAllowed(method, allowed)
 	}
+	if !hasKey && s.hasKeyInPath(method, segments) { // A client could take a 404 for a missing key.
+		return nil, nil, invalidf(keyParam, "invalid path %.80q: pass the key in the query, as in api/%s/NAME?key=KEY", path, resource)
+	}
 	if len(segments) > 1 && strings.TrimSuffix(resource, "s") == listKind.Name {
 		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)
 	}
-	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
+	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass keys in the query parameter key", path)
+}
+
+// hasKeyInPath reports whether a request would match a route if one segment of its path were the query parameter key.
+func (s *server) hasKeyInPath(method string, segments []string) bool {
+	return slices.ContainsFunc(s.routes, func(r *route) bool {
+		i := slices.Index(r.segments, keySegment)
+		return r.method == method && i >= 0 && i < len(segments) && r.match(slices.Concat(segments[:i], segments[i+1:]), true)
+	})
 }
 
 // methodNotAllowed returns the error for a path that supports only other methods. GET implies HEAD.
@@ -75,15 +86,13 @@ func methodNotAllowed(method string, allowed []string) *problem {
 	return p.withStatus(http.StatusMethodNotAllowed)
 }
 
-// match reports whether the path segments match r. If the query has a key, the path must omit the key segment.
+// match reports whether the path segments match r. The query has the key, so the path omits that segment.
 func (r *route) match(segments []string, hasKey bool) bool {
 	keyUsed := false
 	for _, want := range r.segments {
 		switch {
-		case hasKey && want == keySegment:
+		case want == keySegment:
 			keyUsed = true
-		case want == keySegment && r.queryKeyOnly:
-			return false
 		case len(segments) == 0 || segments[0] != want && (want[0] != '{' || segments[0] == ""):
 			return false
 		default:
@@ -91,7 +100,7 @@ func (r *route) match(segments []string, hasKey bool) bool {
 		}
 	}
 	if keyUsed && r.method == http.MethodGet && len(segments) == 1 && segments[0] == getSegment {
-		return true
+		return hasKey
 	}
 	return len(segments) == 0 && keyUsed == hasKey
 }
@@ -100,7 +109,7 @@ func (r *route) match(segments []string, hasKey bool) bool {
 func (r *route) pathParams(segments []string, query url.Values) map[string]string {
 	params := make(map[string]string)
 	for _, want := range r.segments {
-		if want == keySegment && query.Has(keyParam) {
+		if want == keySegment {
 			params[keyParam] = query.Get(keyParam)
 			continue
 		}

@@ -219,7 +219,6 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 // serve writes the response to the call and returns its status.
 func (c *call) serve(query url.Values) (status int) {
 	w := c.w
-	c.warnKeyInPath(query)
 	err := c.checkTicket()
 	if err == nil {
 		err = c.checkScope()

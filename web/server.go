@@ -61,8 +61,6 @@ type server struct {
 
 	lastReadyTargets atomic.Pointer[map[collectionKey]*kind] // see readyTargets
 	lastAllowance    atomic.Pointer[cachedAllowance]
-	lastSlotOffer    atomic.Pointer[slotOffer]
-	keyInPathWarning sync.Once
 }
 
 func newServer(net *mosaik.Network) *server {

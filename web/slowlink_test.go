@@ -36,7 +36,7 @@ func TestSlowUpload(t *testing.T) {
 		for rate, want := range map[int]string{20_000: "HTTP/1.1 200", 3000: "HTTP/1.1 408"} {
 			conn, sent := c.dial(), make(chan struct{})
 			conn.SetDeadline(time.Time{})
-			request := "PUT /api/maps/m/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n" + strings.Repeat("x", 1e6)
+			request := "PUT /api/maps/m?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n" + strings.Repeat("x", 1e6)
 			go func() {
 				defer close(sent)
 				io.Copy(conn, pacedReader{strings.NewReader(request), rate})
@@ -77,15 +77,15 @@ func TestSlowLinkToMembers(t *testing.T) {
 		}
 		ended := make(chan string, 1)
 		go func() { ended <- do("GET", "follow?of=maps/m&heartbeat=1s", "").Body.String() }()
-		want(http.StatusOK, "PUT", "maps/m/large", strings.Repeat("x", 900_000))
-		want(http.StatusOK, "GET", "maps/m/large", "")
-		want(http.StatusGatewayTimeout, "GET", "maps/m/large?timeout=5s", "")
+		want(http.StatusOK, "PUT", "maps/m?key=large", strings.Repeat("x", 900_000))
+		want(http.StatusOK, "GET", "maps/m?key=large", "")
+		want(http.StatusGatewayTimeout, "GET", "maps/m?key=large&timeout=5s", "")
 		if len(ended) > 0 {
 			t.Fatalf("the event stream has ended: %.200s", <-ended)
 		}
 		start := time.Now()
 		net.Isolate(1)
-		want(http.StatusServiceUnavailable, "GET", "maps/m/large?strong=true", "")
+		want(http.StatusServiceUnavailable, "GET", "maps/m?key=large&strong=true", "")
 		<-ended
 		if took := time.Since(start); took > time.Minute {
 			t.Errorf("the partition was detected after %v", took)

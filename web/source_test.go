@@ -32,13 +32,13 @@ func TestWritesForAnItemTakeEffectOnce(t *testing.T) {
 			c.t.Errorf("the pushes returned %+v", keys)
 		}
 
-		etag := c.etag("maps/c/n")
-		c.want(1, 412, "", "PUT maps/c/n?"+first+"swap", "7", "If-Match", `"other"`)
-		c.want(1, 200, `"ok":true`, "PUT maps/c/n?"+first+"swap", "7", "If-Match", etag)
-		c.want(1, 200, `"ok":true`, "PUT maps/c/n?"+second+"swap", "8")
-		c.want(2, 200, `"duplicate":true`, "PUT maps/c/n?"+first+"swap", "7", "If-Match", etag)
-		c.want(2, 200, "8", "GET maps/c/n?strong", "")
-		for _, request := range []string{"PUT maps/c/n?" + first, "PUT maps/c/n?step=a", "PUT maps/c/n?item=x&step=a", "POST logs/c?source=s&sequence=1&" + first + "a"} {
+		etag := c.etag("maps/c?key=n")
+		c.want(1, 412, "", "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", `"other"`)
+		c.want(1, 200, `"ok":true`, "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", etag)
+		c.want(1, 200, `"ok":true`, "PUT maps/c?key=n&"+second+"swap", "8")
+		c.want(2, 200, `"duplicate":true`, "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", etag)
+		c.want(2, 200, "8", "GET maps/c?key=n&strong", "")
+		for _, request := range []string{"PUT maps/c?key=n&" + first, "PUT maps/c?key=n&step=a", "PUT maps/c?key=n&item=x&step=a", "POST logs/c?source=s&sequence=1&" + first + "a"} {
 			c.want(outsider, 400, `"effect":"none"`, request, "0")
 		}
 	})
@@ -87,7 +87,7 @@ func TestWritesForABatchTakeEffectOnce(t *testing.T) {
 		}
 		c.want(0, 400, `"field":"add[1]"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "ann", "value": 1}]}`)
 		c.want(0, 400, `"effect":"none"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "bob", "value": "one"}]}`)
-		c.want(0, 200, "-4", "GET maps/c/ann?strong", "")
+		c.want(0, 200, "-4", "GET maps/c?key=ann&strong", "")
 		c.want(0, 200, `"next":5`, "GET logs/c?strong", "")
 	})
 }

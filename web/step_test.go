@@ -29,14 +29,14 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 			request, body, header string
 		}{
 			{200, "POST lists/c/pop?", "", ""}, // The collections have no types yet.
-			{200, "DELETE maps/c/a?", "", ""},
+			{200, "DELETE maps/c?key=a&", "", ""},
 			{200, "POST maps/c/txn?", `{"if": [{"key": "a", "absent": true}], "delete": ["b"]}`, ""},
-			{200, "PUT maps/c/a?", "1", "If-None-Match *"},
-			{412, "PUT maps/c/a?", "2", nine},
-			{200, "PUT maps/c/a?", "2", one},
-			{200, "POST maps/c/a/add?", "2", ""},
+			{200, "PUT maps/c?key=a&", "1", "If-None-Match *"},
+			{412, "PUT maps/c?key=a&", "2", nine},
+			{200, "PUT maps/c?key=a&", "2", one},
+			{200, "POST maps/c/add?key=a&", "2", ""},
 			{412, "POST maps/c/txn?", `{"if": [{"key": "a", "value": 9}], "delete": ["a"]}`, ""},
-			{200, "DELETE maps/c/a?", "", "If-Match *"},
+			{200, "DELETE maps/c?key=a&", "", "If-Match *"},
 			{200, "POST maps/c/clear?", "", ""},
 			{404, "PUT lists/c/0?", "1", ""},
 			{200, "POST lists/c?", "1", ""},
@@ -44,23 +44,23 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 			{200, "PUT lists/c/0?", "2", one},
 			{200, "PUT lists/c/0?", "3", "If-Match *"},
 			{200, "POST lists/c/pop?", "", ""},
-			{200, "PUT sets/c/a?", "", ""},
+			{200, "PUT sets/c?key=a&", "", ""},
 			{200, "PUT onces/c?", "1", ""},
 			{200, "PUT cells/c?", "2", "If-None-Match *"},
 			{200, "PUT cells/c?", "1", "If-Match *"},
-			{200, "PUT queues/c/b?", "1", "If-None-Match *"},
+			{200, "PUT queues/c?key=b&", "1", "If-None-Match *"},
 			{412, "DELETE cells/c?", "", nine},
 			{200, "DELETE cells/c?", "", one},
 			{200, "POST queues/c?", "1", ""},
-			{200, "PUT queues/c/a?unique&", "1", ""},
-			{200, "PUT queues/c/a?unique&", "2", ""},
-			{200, "PUT queues/c/a?", "2", one},
+			{200, "PUT queues/c?key=a&unique&", "1", ""},
+			{200, "PUT queues/c?key=a&unique&", "2", ""},
+			{200, "PUT queues/c?key=a&", "2", one},
 			{200, "POST queues/c/jobs/bulk/delete?", `{"keys": ["a"]}`, ""},
 			{412, "POST logs/c?if_next=3&", "1", ""},
 			{200, "POST logs/c?if_next=2&", "1", ""},
 		}
 		var first []string
-		changed := []string{"maps/c/a", "cells/c"}
+		changed := []string{"maps/c?key=a", "cells/c"}
 		for attempt := range 2 {
 			claim, query := c.takeClaim("logs/c/workers/w")
 			for i, w := range writes {
@@ -88,9 +88,9 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 func TestStepUpdate(t *testing.T) {
 	withCluster(t, []*kind{mapKind, queueKind}, func(c *cluster) {
 		c.want(0, 200, "", "POST queues/c", "1")
-		c.want(0, 200, "", "POST maps/c/n/add", "1")
+		c.want(0, 200, "", "POST maps/c/add?key=n", "1")
 		_, query := c.takeClaim("queues/c")
-		update := "PUT maps/c/n?update&" + query + "a"
+		update := "PUT maps/c?key=n&update&" + query + "a"
 		c.want(0, 400, `"field":"update"`, update, "2")
 		c.want(0, 412, "", update, "2", "If-None-Match", "*")
 		c.want(0, 412, "", update, "null", "If-Match", `"none"`)
@@ -102,7 +102,7 @@ func TestStepUpdate(t *testing.T) {
 
 func TestStepChecksItsClaim(t *testing.T) {
 	withCluster(t, []*kind{logKind, mapKind, queueKind}, func(c *cluster) {
-		const add = "POST maps/c/n/add?"
+		const add = "POST maps/c/add?key=n&"
 		c.want(0, 200, "", "POST queues/c", "1")
 		claim, query := c.takeClaim("queues/c")
 		for _, invalid := range []string{
@@ -128,11 +128,11 @@ func TestStepChecksItsClaim(t *testing.T) {
 // Every route returns the first outcome of a step, which may hold the entry of another producer.
 func TestStepHidesReplacedEntryFromProducer(t *testing.T) {
 	withCluster(t, []*kind{logKind, queueKind}, func(c *cluster) {
-		c.want(0, 200, "", "PUT queues/c/k", `"private"`)
+		c.want(0, 200, "", "PUT queues/c?key=k", `"private"`)
 		c.want(0, 200, "", "POST logs/c", "1")
 		_, query := c.takeClaim("logs/c/workers/w")
 		token := c.withScopes()("produce:queue/c consume:log/c")
-		for _, push := range []string{"PUT queues/c/k?", "POST queues/c?"} {
+		for _, push := range []string{"PUT queues/c?key=k&", "POST queues/c?"} {
 			c.want(outsider, 200, `"value":null`, push+query+"a", `"new"`, token...)
 		}
 	})

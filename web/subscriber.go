@@ -72,8 +72,8 @@ const (
 // heartbeatComment keeps clients and proxies from closing an idle event stream.
 const heartbeatComment = ": still here\n\n"
 
-// These comments enclose the events that bring a new subscriber up to date, if it has asked for heartbeats. The first one notifies
-// the client that the server sends the second one. They are not events, because earlier clients would pass those to the program.
+// These comments enclose the events that bring a new subscriber up to date, if it has asked for heartbeats.
+// They are not events, because clients pass those to the program.
 const (
 	catchingUpComment = ": catching up\n\n"
 	caughtUpComment   = ": caught up\n\n"

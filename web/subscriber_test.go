@@ -126,7 +126,7 @@ func TestSubscribeToCollections(t *testing.T) {
 		if _, err := songs.PushBack(t.Context(), "y"); err != nil {
 			t.Fatal(err)
 		}
-		c.want(200, "5", "GET", "api/maps/visits/home?strong", "")
+		c.want(200, "5", "GET", "api/maps/visits?key=home&strong", "")
 		c.want(200, "y", "GET", "api/lists/songs/1?strong", "")
 		all = c.follow(all.id, "maps/visits", "lists/songs")
 		all.expect(`"key":"other","new":4}`, `"key":"home","new":5,"old":3}`, `"kind":"inserted","at":1,"new":"y"}`)
@@ -134,7 +134,7 @@ func TestSubscribeToCollections(t *testing.T) {
 		home.expect(`"key":"home","new":5,"old":3}`)
 
 		// With the changes parameter, the current contents are skipped.
-		c.want(200, "5", "GET", "api/maps/visits/home?strong", "")
+		c.want(200, "5", "GET", "api/maps/visits?key=home&strong", "")
 		changes, one := c.follow("", "maps/visits", "&changes"), c.follow("", "maps/visits/other", "&changes=true")
 		changes.expect(`"kind":"ready"}`)
 		one.expect(`"kind":"ready"}`)
@@ -311,7 +311,7 @@ func TestResumeInAnotherHistoryResets(t *testing.T) {
 				put(value)
 			}
 			c := serve(t, gateway)
-			c.want(200, value, "GET", "api/maps/m/k?strong", "")
+			c.want(200, value, "GET", "api/maps/m?key=k&strong", "")
 			return c, put
 		}
 		before, _ := newHistory("old", 50)

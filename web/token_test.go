@@ -103,8 +103,8 @@ func TestScopes(t *testing.T) {
 		// Every route that addresses a resource rejects a token for other resources, and no route lets a reader write.
 		for _, r := range routes() {
 			path := strings.NewReplacer("{name}", "other", "{", "", "}", "").Replace(r.path)
-			if r.queryKeyOnly {
-				path = strings.Replace(r.queryKeyPath(), "{name}", "other", 1) + "?key=k"
+			if r.urlPath() != r.path {
+				path = strings.Replace(r.urlPath(), "{name}", "other", 1) + "?key=k"
 			}
 			if strings.Contains(r.path, "{name}") {
 				c.want(403, "", r.method, path, "", shop...)

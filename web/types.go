@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,9 +54,6 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return nil, invalidf("", "the amount must be a number, not %.40q", body)
 	case err != nil:
 		return nil, invalidf("", "%v", err)
-	case wanted == "" && !isNumber && c.hasEarlierForm():
-		return nil, invalidf("", "the %s %q has no types yet, and this form of the request can declare only strings and numbers. "+
-			"To store any JSON, pass the key as ?key=KEY, send the header %s: json, or download the current client", kind, c.collection.key.name, valuesHeader)
 	case wanted != "" || !isNumber:
 		return jsoncollection.TypedClient(kind, clientopt.JSON), nil
 	case bytes.ContainsAny(body, ".eE"):
@@ -67,13 +63,6 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(kind, clientopt.Integers), nil
 	}
 	return jsoncollection.TypedClient(kind, clientopt.JSON), nil
-}
-
-// hasEarlierForm reports whether a request has its key in the path or comes from a client of an earlier release. Its
-// program may rely on the rejection of an object, for example to fall back to a string that older Go programs can read.
-func (c *call) hasEarlierForm() bool {
-	keyInPath := slices.Contains(c.route.segments, keySegment) && !c.http.URL.Query().Has(keyParam)
-	return keyInPath || isFromEarlierClient(c.http, c.idempotencyKey)
 }
 
 func isString(text []byte) bool { return json.Valid(text) && text[0] == '"' }

@@ -14,7 +14,7 @@ import (
 
 // putFrom sends a value of unknown length to the first server, and checks the status of the response.
 func (c *cluster) putFrom(status int, body io.Reader) {
-	w, r := httptest.NewRecorder(), localRequest("PUT", "/api/maps/c/k", "")
+	w, r := httptest.NewRecorder(), localRequest("PUT", "/api/maps/c?key=k", "")
 	r.Body, r.ContentLength = io.NopCloser(body), -1
 	r.Header.Set("Content-Type", "text/plain")
 	c.handlers[0].ServeHTTP(w, r)

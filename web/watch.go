@@ -44,8 +44,7 @@ type keyFeed struct {
 const (
 	maxKeyEvents = 64 // size of the feed of a key
 	// maxFilteredWatches is the number of keys and prefixes of a map that get their own watch. Further ones share the watch of
-	// the whole map. Each watch uses one of the 16,384 calls of the link to a member, and a member of v0.7 or earlier sends all
-	// changes to each.
+	// the whole map. Each watch uses one of the 16,384 calls of the link to a member.
 	maxFilteredWatches = 32
 	// currentCheckInterval is the interval at which a watch checks whether it has caught up after an outage.
 	currentCheckInterval = 50 * time.Millisecond

@@ -238,7 +238,7 @@ func TestCommandsWithTicket(t *testing.T) {
 	_, identity := f.identity("web")
 	page := startWeb(t, slices.Concat([]string{network.Name(), "--peer", service.Addr().String(), "--collection", "queue/jobs"}, identity, requireArgs)...)
 	network.WaitUntil("mosaik web reads the queue", func() error {
-		response, err := http.Get(strings.TrimSuffix(page, "/") + "/api/queues/jobs/payout")
+		response, err := http.Get(strings.TrimSuffix(page, "/") + "/api/queues/jobs?key=payout")
 		if err != nil {
 			return err
 		}

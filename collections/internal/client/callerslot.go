@@ -14,28 +14,9 @@ import (
 // This file handles the writes with a writeid.Slot. A slot records every result, whereas a key stays unused after a rejection.
 // Such a write therefore fails with writeid.ErrSlotSpent wherever a write with a key could be tried again.
 
-// The keys of the commands from failingCommand. They are unlikely to exist, so that the recorded result has no value. They are
-// stored in that result and must not change.
-const (
-	skipKey  = "\xff\xff\xff\xff"
-	fenceKey = "\xff\xff\xff\xfffence"
-)
-
-// failingCommand returns a command whose checks of a key contradict each other.
-func failingCommand(key replica.Text) replica.Command {
-	return replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}}
-}
-
 // submitInCallerSlot is Submit for one command with a caller's slot.
 func (cl *Client) submitInCallerSlot(ctx context.Context, x *exchange.Write) error {
 	cmd := &x.Commands[0]
-	if writeid.IsReplayOnly(ctx) {
-		fence := failingCommand(fenceKey)
-		fence.Identity = cmd.Identity
-		if err := cl.Send(ctx, &exchange.Write{Commands: []replica.Command{fence}}, exchange.CallWrite); err != nil {
-			return err
-		}
-	}
 	err := cl.sendIdentified(ctx, x)
 	if errors.Is(err, fault.ErrLogFull) { // the member reports this result as an error
 		_, _, lookupErr := cl.RecordedOr(ctx, cmd.Identity, err)
@@ -65,14 +46,10 @@ func callerSlotError(res *replica.Result) error {
 		return err
 	}
 	switch res.Problem {
-	case replica.None, replica.UnknownTypes, replica.ClaimLost, replica.Superseded:
+	case replica.None, replica.CheckFailed, replica.UnknownTypes, replica.ClaimLost, replica.Superseded:
 		return nil
 	case replica.Duplicate:
 		return fault.NotApplied(writeid.ErrSlotReused)
-	case replica.CheckFailed:
-		if res.Key != fenceKey {
-			return nil
-		}
 	}
 	return fault.NotApplied(writeid.ErrSlotSpent)
 }

@@ -228,13 +228,17 @@ func (cl *Client) awaitView(ctx context.Context, what string, ok func(*routing.V
 	return v, err
 }
 
+// skipKey is the key that the command of Skip checks. It is unlikely to exist, so that the recorded result has no value. It is
+// stored in that result and must not change.
+const skipKey = "\xff\xff\xff\xff"
+
 // Skip implements Handle.
 func (cl *Client) Skip(ctx context.Context, value any) (engine.Outcome, error) {
 	id, err := cl.WriteID(ctx)
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	cmd := failingCommand(skipKey)
+	cmd := replica.Command{If: []replica.Check{{Key: skipKey, Value: new(replica.Text)}, {Key: skipKey}}} // The checks contradict each other.
 	cmd.Identity = id.Identity(&cmd, 0)
 	if cmd.Identity != nil && cmd.Identity.Step != nil { // the command stands for a write of any shape
 		cmd.Identity.Digest = 0

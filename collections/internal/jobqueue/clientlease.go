@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
-	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // This file takes jobs for the bearer of a lease token, in one command. Nothing in the process
@@ -41,7 +40,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 		if err := c.client.Prepare(ctx); err != nil {
 			return false, err
 		}
-		if identity != nil && identity.Mode != replica.BySource && !writeid.IsReplayOnly(ctx) && c.client.IsSettled() {
+		if identity != nil && identity.Mode != replica.BySource && c.client.IsSettled() {
 			poll.Claim = new(c.claimCommand(ctx, lease, identity))
 		}
 		mode := exchange.CallRead

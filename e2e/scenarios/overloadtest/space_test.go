@@ -243,7 +243,7 @@ func TestHTTPServerAvoidsFullMember(t *testing.T) {
 		l.WaitFor("all voters", func() bool { return plain.Status().Group.Voters == 3 })
 		keys := 0
 		put := func(h http.Handler, withKey bool) int {
-			w, r := httptest.NewRecorder(), localRequest(t.Context(), http.MethodPut, "/api/maps/plain/k", "1")
+			w, r := httptest.NewRecorder(), localRequest(t.Context(), http.MethodPut, "/api/maps/plain?key=k", "1")
 			if withKey {
 				keys++
 				r.Header.Set("Idempotency-Key", fmt.Sprint("key-", keys))

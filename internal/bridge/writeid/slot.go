@@ -12,8 +12,6 @@ type Slot struct {
 	Sequence uint64
 	// Digest distinguishes two writes with the same number, which copies of a process can make. It must not be zero.
 	Digest uint64
-	// ReplayOnly makes the write fail with ErrSlotSpent unless an earlier attempt was applied.
-	ReplayOnly bool
 }
 
 var (
@@ -26,9 +24,3 @@ var (
 
 // WithSlot returns a context whose write is identified by a slot.
 func WithSlot(ctx context.Context, s *Slot) context.Context { return context.WithValue(ctx, Key{}, s) }
-
-// IsReplayOnly reports whether ctx has a [Slot] with ReplayOnly.
-func IsReplayOnly(ctx context.Context) bool {
-	s, ok := ctx.Value(Key{}).(*Slot)
-	return ok && s.ReplayOnly
-}

@@ -131,9 +131,6 @@ type Agent interface {
 	// LastVersion returns the recorded version, which an address book keeps across restarts, or zero if there is none.
 	LastVersion(p id.PeerID) uint8
 
-	// HasPeerWithoutRevision reports whether the catalog has a peer that runs v0.9 or earlier, whose protocol name has no revision.
-	HasPeerWithoutRevision() bool
-
 	// HasDuplicate reports whether another node uses this node's identity.
 	HasDuplicate() bool
 

@@ -84,8 +84,8 @@ func TestHTTPHeader(t *testing.T) {
 			handler := openHandler(gateway)
 			time.Sleep(10 * time.Second)
 			for _, r := range []struct{ method, path, onServer, onGateway string }{
-				{"PUT", "maps/stock/tea", "put stock, client on 0", "map.put stock on 2"},
-				{"GET", "maps/stock/tea?strong", "client on 0: confirmed by the leader", "map.get stock on 2"},
+				{"PUT", "maps/stock?key=tea", "put stock, client on 0", "map.put stock on 2"},
+				{"GET", "maps/stock?key=tea&strong", "client on 0: confirmed by the leader", "map.get stock on 2"},
 				{"POST", "functions/echo", "echo, server on 0", "echo, client on 2"},
 				{"POST", "streams/sent", "receive sent, consumer on 0", "send sent, producer on 2"},
 			} {

@@ -40,7 +40,7 @@ const (
 	Succeeded   ReportKind = 1 // Text is the response, in JSON
 	Failed      ReportKind = 2 // Code and Text are the function's error
 	Declined    ReportKind = 3 // the worker has not started the call and will not
-	Interrupted ReportKind = 4 // the worker has canceled the call to shut down; earlier releases treat it as Failed
+	Interrupted ReportKind = 4 // the worker has canceled the call to shut down
 )
 
 // Report is what a worker reports about a call.
