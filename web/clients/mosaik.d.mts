@@ -78,7 +78,7 @@ export type Lane = "call" | "check" | "stale" | "pinned" | "renewal" | "release"
  * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
  */
 export type Step = <T extends {
-    _forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T;
+    _forStep(query: StepQuery, steps: StepUses): T;
 }>(target: T, name: string) => T;
 /**
  * The steps of one attempt. It is a plain object, so that a child process can create it.
@@ -171,33 +171,6 @@ export type JobOptions = {
  */
 export type JobSpec<T = any> = JobOptions & {
     value: T;
-};
-/**
- * The items for one call of a handler. The write of a step covers all of them.
- */
-export type Batch<T = any> = LogItem<T>[] & {
-    step: Step;
-};
-/**
- * signal is aborted when the
- *   stage is stopped, and when another reader may hold the cursor.
- */
-export type BatchHandler<T = any> = (items: Batch<T>, context: {
-    signal: AbortSignal;
-}) => unknown;
-export type StageOptions = {
-    /**
-     * the maximum number of items in a batch, 1,000 by default
-     */
-    batchSize?: number | undefined;
-    /**
-     * 30 s by default. If this program crashes, a standby takes over after that time.
-     */
-    lease?: number | undefined;
-    /**
-     * stops the stage
-     */
-    signal?: AbortSignal | undefined;
 };
 export type ServedFunction = (argument: any, call: {
     signal: AbortSignal;
@@ -297,7 +270,7 @@ export type APIRequest = {
      */
     hedgeAfter?: number | undefined;
     /**
-     * parameters that earlier releases reject
+     * parameters that are dropped if a server rejects them
      */
     optional?: Record<string, any> | undefined;
     /**
@@ -379,7 +352,6 @@ export type Attempt = {
      * the optional parameters that it has
      */
     optional: string[];
-    body: string | undefined;
     token: string;
     first: boolean;
     /**
@@ -426,11 +398,7 @@ export type LockOptions = {
      */
     signal?: AbortSignal | undefined;
 };
-export type ItemQuery = Record<string, string>;
-/**
- * may reject a write, or return what undoes the reservation
- */
-export type Reserve = (url: string, path: string) => (() => void) | undefined;
+export type StepQuery = Record<string, string>;
 /**
  * The result of a write. docs/reference/collections.md defines value and ok for each write.
  */
@@ -611,14 +579,6 @@ export type Job<T = any> = {
      */
     id: () => Promise<string>;
     /**
-     * returns a collection or a log whose write takes effect once for this item of a log, as in
-     * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
-     * If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
-     * A different second write throws StepReusedError.
-     * Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
-     */
-    exactlyOnce: Step;
-    /**
      * completes the job and adds
      * the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
      * example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -650,6 +610,33 @@ export type PushOptions = CallOptions & {
     priority?: any;
     delay?: number;
     trace?: Trace;
+};
+/**
+ * The items for one call of a handler. The write of a step covers all of them.
+ */
+export type Batch<T = any> = LogItem<T>[] & {
+    step: Step;
+};
+/**
+ * signal is aborted when the
+ *   stage is stopped, and when another reader may hold the cursor.
+ */
+export type BatchHandler<T = any> = (items: Batch<T>, context: {
+    signal: AbortSignal;
+}) => unknown;
+export type StageOptions = {
+    /**
+     * the maximum number of items in a batch, 1,000 by default
+     */
+    batchSize?: number | undefined;
+    /**
+     * 30 s by default. If this program crashes, a standby takes over after that time.
+     */
+    lease?: number | undefined;
+    /**
+     * stops the stage
+     */
+    signal?: AbortSignal | undefined;
 };
 /**
  * "oldest", "next", an offset, a time, or the resume field of an item.
@@ -829,8 +816,7 @@ export class Cursor<T extends Bound[0] = any, Bound extends [any] = [any]> exten
      * Items are processed at least once; batch.step writes their output exactly once. If handler throws a MosaikError because
      * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
      * the batch is split, unless a step may have an outcome for it. Such a batch keeps its bounds for every batchSize. Any
-     * other exception ends run without a commit. So does a reused step or a second write with withBatch for the same items,
-     * even if handler catches its error.
+     * other exception ends run without a commit. So does a reused step, even if handler catches its error.
      *
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.
@@ -886,10 +872,10 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     constructor(transport: Transport, name: string);
     name: string;
     /**
-     * Implement steps, Job.exactlyOnce and withBatch.
-     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log<T>}
+     * Return a copy whose write is a step.
+     * @param {StepQuery} query @param {StepUses} steps @returns {Log<T>}
      */
-    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): Log<T>;
+    _forStep(query: StepQuery, steps: StepUses): Log<T>;
     /** Append an item. @param {T} value @param {AppendOptions} [options] */
     append(value: T, options?: AppendOptions): Promise<Span>;
     /**
@@ -1274,8 +1260,7 @@ export class Network {
      * the generator's method return or a permanent error stops it.
      *
      * Without the option changes, or with availability, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
-     * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
-     * can precede some of them.
+     * longer on a slow link. It yields "online" after the missed changes.
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
@@ -1304,11 +1289,6 @@ export class PermanentError extends Error {
  * @property {Step} step returns a collection or a log for one write, which happens once for this job
  * @property {() => Promise<string>} id requests an ID that is the same in all attempts and differs for every other job, even
  *   one with the same key. Use it as the idempotency key for an external API.
- * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
- *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
- *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   A different second write throws StepReusedError.
- *   Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
  * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -1528,39 +1508,6 @@ export class TrimmedError extends MosaikError {
     oldest: number;
 }
 /**
- * @template [T=any]
- * @typedef {LogItem<T>[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
- */
-/**
- * @template [T=any]
- * @typedef {(items: Batch<T>, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
- *   stage is stopped, and when another reader may hold the cursor.
- */
-/**
- * @typedef {object} StageOptions
- * @property {number} [batchSize] the maximum number of items in a batch, 1,000 by default
- * @property {number} [lease] 30 s by default. If this program crashes, a standby takes over after that time.
- * @property {AbortSignal} [signal] stops the stage
- */
-/**
- * Return a collection or a log whose write holds the output of a batch, and takes effect once for each item, as in
- * withBatch(words, "splitter", lines).appendBatch(output).
- *
- * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
- * the items, the write fails with the code "aborted", and Cursor.run splits the batch.
- *
- * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
- *
- * @deprecated In the handler of Cursor.run, use batch.step. It does not recognize these writes, so let the cursor commit all
- *   items before you switch.
- * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
- * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
- */
-export function withBatch<T extends {
-    _forItem(query: ItemQuery, reserve?: Reserve): T;
-}>(target: T, source: string, items: LogItem[]): T;
-/**
  * A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
  * @template {[any]} [Bound=[any]] must be omitted; see Queue
@@ -1631,7 +1578,7 @@ declare class WriteKey {
     sent: boolean;
     uncertain: boolean;
     /**
-     * Choose the key unless it is already chosen. It names a slot of the scope unless that is empty.
+     * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
      * @param {string} scope
      */
     assign(scope: string): Promise<void>;
@@ -1708,10 +1655,10 @@ declare class Collection<T = any> {
     /** @protected */
     protected _path: string;
     /**
-     * Implement steps, Job.exactlyOnce and withBatch.
-     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {this}
+     * Return a copy whose write is a step.
+     * @param {StepQuery} query @param {StepUses} steps @returns {this}
      */
-    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): this;
+    _forStep(query: StepQuery, steps: StepUses): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
     protected _read({ strong, signal, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
     /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */
@@ -1872,10 +1819,6 @@ declare class Cluster {
     limits: Limits;
     current: number;
     respondedAt: number;
-    legacy: boolean;
-    slots: boolean;
-    waitsForItems: boolean;
-    probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;
     /** Make later requests start at a server that has responded. @param {Server} server */
@@ -1887,7 +1830,7 @@ declare class Cluster {
     /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
     pollStretch(): number;
     /**
-     * Return what the writes that can share a slot have in common, or "" if a write must not use a slot.
+     * Return what the writes that can share a slot have in common.
      * @param {string} path @param {boolean} pinned
      */
     slotScope(path: string, pinned: boolean): string;
