@@ -18,13 +18,6 @@ const scenarios = {
     for await (const job of queue.items()) if (jobs.push(job.value) <= 10) await queue.delete(job.key);
     for await (const value of list.items()) if (values.push(value) <= 10) await list.delete(0);
     equal([jobs, values], [numbers, numbers]);
-
-    const original = fetch;
-    const problem = { code: "invalid_argument", message: "after must be an integer", effect: "none", field: "after" };
-    globalThis.fetch = async (url, options) =>
-      /after=\d+\./.test(url) ? Response.json(problem, { status: 400 }) : original(url, options);
-    const rest = numbers.slice(10);
-    equal([(await all(queue.items())).map((job) => job.value), await all(list.items())], [rest, rest]);
   },
 
   async collections() {

@@ -35,20 +35,22 @@ equal([lag, reader], [0, ""]);
 
 // A second write for the same items ends run, even if the handler ignores its error.
 await net.createCollection("log", "js-twice");
-await lines.appendBatch(["a", "b"]);
+await net.createCollection("log", "js-twice-in");
+await net.log("js-twice-in").appendBatch(["a", "b"]);
+const copier = net.log("js-twice-in").cursor("copy");
 const out = net.log("js-twice");
 /** @type {Parameters<typeof cursor.run>[0]} */
 const loop = (batch) => Promise.allSettled(batch.map((line) => batch.step(out, "loop").append(line.value)));
 for (let run = 0; run < 2; run++) {
-  await assert.rejects(cursor.run(loop, { signal: AbortSignal.timeout(30_000) }), {
+  await assert.rejects(copier.run(loop, { signal: AbortSignal.timeout(30_000) }), {
     code: "invalid_argument",
     effect: "none",
     message: /other names/,
   });
-  equal((await cursor.info()).lag, 2);
+  equal((await copier.info()).lag, 2);
 }
 const done = new AbortController();
-await cursor.run(
+await copier.run(
   async (batch) => {
     for (const line of batch) await batch.step(out, `each ${line.offset}`).append(line.value);
     await batch.step(out, "other").append("end");
