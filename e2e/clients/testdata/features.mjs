@@ -8,7 +8,7 @@ const large = 10n ** 30n;
 
 /** @type {Record<string, () => Promise<void>>} */
 const scenarios = {
-  // A loop that removes elements misses none, and a listing continues at a server that accepts only positions.
+  // A loop that removes elements misses none.
   async listings() {
     await Promise.all(["queue", "list"].map((kind) => net.createCollection(kind, "js-listed")));
     const [queue, list] = [net.queue("js-listed"), net.list("js-listed")];
