@@ -140,7 +140,7 @@ func (c *call) waitsForQuorum() bool {
 // abortsWithoutQuorum reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat
 // waits for its outcome instead.
 func (c *call) abortsWithoutQuorum() bool {
-	mayRepeat := !c.route.writes() || c.route.claims || c.repeatable() || c.dedup >= dedupPreferred
+	mayRepeat := !c.route.writes() || c.route.claims || c.repeatable() || c.dedup == dedupRequired
 	return mayRepeat && !c.stale && !c.waitsForQuorum()
 }
 

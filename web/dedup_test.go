@@ -6,8 +6,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/mosaik-go/mosaik/collections"
 )
 
 func TestMapWritesRepeatAtAnyServer(t *testing.T) {
