@@ -134,7 +134,7 @@ func TestWaitAndTimeoutWithoutQuorum(t *testing.T) {
 						continue
 					}
 					path, query := r.path, fmt.Sprintf("?%s=%v", p.name, limit)
-					if keyed := r.urlPath(); keyed != "" {
+					if keyed := r.urlPath(); keyed != path {
 						path, query = keyed, query+"&key=1"
 					}
 					request := r.method + " " + placeholder.ReplaceAllString(strings.TrimPrefix(path, "api/"), "c") + query
