@@ -31,8 +31,8 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 		c := serveHandler(t, gateway, h)
 		const at = "api/maps/a%2Fb%20c"
 		for path, key := range map[string]string{
-			"/x%2Fy": "x/y", "/%22quoted%22": `"quoted"`, "?key=": "", "?key=.": ".", "?key=..": "..", "/%EF%BB%BFbom": "\ufeffbom", "/12": "12",
-			"/null": "null", "/a%20b%3Fc%23d%25": "a b?c#d%", "/" + strings.Repeat("k", 4000): strings.Repeat("k", 4000), "/%F0%9F%98%80": "😀",
+			"?key=x%2Fy": "x/y", "?key=%22quoted%22": `"quoted"`, "?key=": "", "?key=.": ".", "?key=..": "..", "?key=%EF%BB%BFbom": "\ufeffbom", "?key=12": "12",
+			"?key=null": "null", "?key=a%20b%3Fc%23d%25": "a b?c#d%", "?key=" + strings.Repeat("k", 4000): strings.Repeat("k", 4000), "?key=%F0%9F%98%80": "😀",
 		} {
 			c.want(200, `"ok":false`, "PUT", at+path, "v")
 			c.want(200, `"v"`, "GET", at+path, "")
@@ -44,28 +44,28 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 			}
 		}
 		c.want(200, `"ok":false`, "PUT", "api/maps/%EF%BB%BFa%2Fb%20c%0A?key=name", "v") // Names are normalized.
-		c.want(400, "0xff", "PUT", at+"/%FF", "v")
-		c.want(404, "%2F", "GET", at+"/a/b", "")
-		c.want(404, "unknown path", "GET", at+"/", "")
+		c.want(400, "0xff", "PUT", at+"?key=%FF", "v")
+		c.want(404, "query parameter key", "GET", at+"/a/b", "")
+		c.want(400, `"field":"key"`, "GET", at+"/", "")
 		c.want(404, "unknown path", "GET", "api/maps//a", "")
 		c.want(404, "unknown path", "GET", "api/x", "")
-		c.want(405, "GET, PUT, DELETE", "POST", at+"/a", "")
+		c.want(405, "GET, PUT, DELETE", "POST", at+"?key=a", "")
 		c.want(400, `"field":"limt"`, "GET", at+"?limt=5", "")
 		c.want(400, `"field":"limit"`, "GET", at+"?limit=-5", "")
 		c.want(400, `"field":"limit"`, "GET", at+"?limit=0", "")
 		c.want(200, `"next":""`, "GET", at+"?limit=1", "") // the first key is empty
 		c.want(200, `[{"key":"\"quoted\""`, "GET", at+"?limit=1&after=", "")
-		c.want(200, `"v"`, "GET", at+"/12", "", serverHeader, "another") // A read may go to any server.
+		c.want(200, `"v"`, "GET", at+"?key=12", "", serverHeader, "another") // A read may go to any server.
 		c.want(400, `"field":"limit"`, "GET", at+"?limit=5&limit=6", "")
 		c.want(400, `"field":"timeout"`, "GET", at+"?timeout=5", "")
 		c.want(400, `"field":"key"`, "PUT", at+"?key=a&key=b", "v")
-		c.want(400, "invalid query", "PUT", at+"/a?ttl=5s;timeout=5s", "v")
+		c.want(400, "invalid query", "PUT", at+"?key=a&ttl=5s;timeout=5s", "v")
 		c.want(400, "invalid query", "GET", at+"?key=100%", "")
 		c.want(400, `"field":"strong"`, "GET", at+"?strong=perhaps", "")
-		c.want(400, "not JSON", "PUT", at+"/a", `{"x":`, "Content-Type", "application/json")
-		c.want(400, "must be string, not 5", "PUT", at+"/a", `5`, "Content-Type", "application/json; charset=utf-8")
-		c.want(200, "", "PUT", at+"/a", strings.Repeat("x", 2000))
-		c.want(413, "larger than 2000 bytes", "PUT", at+"/a", strings.Repeat("x", 2001))
+		c.want(400, "not JSON", "PUT", at+"?key=a", `{"x":`, "Content-Type", "application/json")
+		c.want(400, "must be string, not 5", "PUT", at+"?key=a", `5`, "Content-Type", "application/json; charset=utf-8")
+		c.want(200, "", "PUT", at+"?key=a", strings.Repeat("x", 2000))
+		c.want(413, "larger than 2000 bytes", "PUT", at+"?key=a", strings.Repeat("x", 2001))
 		if len(h.requestSlots) != 0 || h.memory.usage(forBodies) != 0 {
 			t.Errorf("%d requests and %d bytes of bodies are still reserved", len(h.requestSlots), h.memory.usage(forBodies))
 		}
@@ -95,8 +95,8 @@ func TestBodyEncodings(t *testing.T) {
 			{"texts", "application/octet-stream", "c", `"c"`},
 			{"files", "", "\ufeff", `"77u/"`},
 		} {
-			c.want(200, "", "PUT", "api/maps/"+x.of+"/k", x.body, "Content-Type", x.kind)
-			c.want(200, x.want, "GET", "api/maps/"+x.of+"/k", "")
+			c.want(200, "", "PUT", "api/maps/"+x.of+"?key=k", x.body, "Content-Type", x.kind)
+			c.want(200, x.want, "GET", "api/maps/"+x.of+"?key=k", "")
 		}
 		c.want(400, `"field":"Content-Type"`, "PUT", "api/maps/texts?key=k", `"q"`, "Content-Type", "application/json, application/json")
 

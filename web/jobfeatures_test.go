@@ -28,7 +28,7 @@ func TestResultsAndNextJobs(t *testing.T) {
 		c.want(200, `"ok":true`, "POST", path+"/complete", `{"result":{"n":1},"next":[{"key":"b","value":"y"}]}`)
 		c.want(409, "aborted", "POST", path+"/complete", `{"next":[{"key":"c","value":"y"}]}`)
 		c.want(200, `"result":{"n":1}`, "GET", q+"/status?key=a&wait=1m", "")
-		c.want(200, `"state":"unknown"`, "GET", q+"/c/status?wait=1m", "")
+		c.want(200, `"state":"unknown"`, "GET", q+"/status?key=c&wait=1m", "")
 		c.want(200, `{"key":"a","state":"completed","attempts":1`, "GET", q+"/jobs/completed", "")
 		c.want(400, "after", "GET", q+"/jobs/completed?after=!", "")
 		_, path = c.takeJob()

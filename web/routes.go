@@ -63,7 +63,7 @@ func (s *server) findRoute(method, path string, query url.Values) (*route, map[s
 		return nil, nil, methodNotAllowed(method, allowed)
 	}
 	if !hasKey && s.hasKeyInPath(method, segments) { // A client could take a 404 for a missing key.
-		return nil, nil, invalidf(keyParam, "invalid path %.80q: pass the key in the query, as in api/%s/NAME?key=KEY", path, resource)
+		return nil, nil, invalidf(keyParam, "invalid path %.80q: pass the key in the query instead, as ?key=KEY", path)
 	}
 	if len(segments) > 1 && strings.TrimSuffix(resource, "s") == listKind.Name {
 		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)

@@ -108,7 +108,7 @@ func TestFirstWriteOnSlowLinks(t *testing.T) {
 			if err := replicas[server].When().Online(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "PUT", "http://localhost/api/maps/"+name+"/k", strings.NewReader("1"))
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "PUT", "http://localhost/api/maps/"+name+"?key=k", strings.NewReader("1"))
 			r.RemoteAddr = "127.0.0.1:1"
 			start := time.Now()
 			Handler(net.Node(server)).ServeHTTP(w, r)

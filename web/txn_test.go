@@ -64,7 +64,7 @@ func TestKeyedLocks(t *testing.T) {
 		c.want(2, 200, lease, "POST keyedlocks/c/leases/"+lease+"/extend", "")
 		c.want(0, 200, "", "POST keyedlocks/c/leases/"+lease+"/release", "")
 		c.want(2, 200, `"held":false`, "GET keyedlocks/c?key=a%2Fb", "")
-		c.want(0, 404, "", "POST keyedlocks/c/k/acquire", "")
+		c.want(0, 400, `"field":"key"`, "POST keyedlocks/c/k/acquire", "")
 		c.want(0, 404, "query parameter key", "POST keyedlocks/c/acquire", "")
 		c.want(0, 400, `"field":"key"`, "POST keyedlocks/c/acquire?key="+strings.Repeat("k", maxLockKey+1), "")
 	})
