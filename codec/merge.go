@@ -19,14 +19,8 @@ import (
 // its unchanged neighbors stays the same. [Merger.Check] detects where that may be wrong.
 type Merger struct {
 	// MaxBytes is the maximum size of a merged value. New slice elements get the fields that the source type lacks,
-	// which can make a small value very large. If MaxBytes is zero, Most applies, which [Merge] sets to
-	// [math.MaxInt32].
+	// which can make a small value very large. Zero means [math.MaxInt32].
 	MaxBytes int
-
-	// Most is used if MaxBytes is zero.
-	//
-	// Deprecated: Use MaxBytes.
-	Most int
 
 	*Converter
 	// target maps each shape of Converter to the corresponding shape of the target type.
@@ -44,7 +38,7 @@ type Merger struct {
 func Merge(name, from, to string) (*Merger, error) {
 	c, err := Convert(name, from, to)
 	if err != nil || c.root == nil {
-		return &Merger{Most: math.MaxInt32, Converter: c}, err
+		return &Merger{Converter: c}, err
 	}
 	root, x, err := resolveDescriptions(from, to)
 	if err != nil {
@@ -53,7 +47,7 @@ func Merge(name, from, to string) (*Merger, error) {
 	if c, err = x.converter(from, root); err != nil {
 		return nil, err
 	}
-	m := &Merger{Most: math.MaxInt32, Converter: c, target: make(map[*shape]*shape), reverseShape: make(map[*shape]*shape)}
+	m := &Merger{Converter: c, target: make(map[*shape]*shape), reverseShape: make(map[*shape]*shape)}
 	y := &resolver{done: map[match]*shape{}}
 	for part, s := range x.done {
 		m.target[s] = part.to
@@ -90,7 +84,7 @@ func (m *Merger) Append(dst, value, old []byte) ([]byte, error) {
 	}
 }
 
-func (m *Merger) maxBytes() int { return cmp.Or(m.MaxBytes, m.Most) }
+func (m *Merger) maxBytes() int { return cmp.Or(m.MaxBytes, math.MaxInt32) }
 
 // value merges value with old. Both are complete encodings. old is nil if there is no previous value.
 func (m *Merger) value(dst []byte, s *shape, value, old []byte, depth int) ([]byte, error) {
