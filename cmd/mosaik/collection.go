@@ -81,7 +81,6 @@ with a dash.`, k.Name),
 	})
 	if k.CanExpire {
 		put.Flags().DurationVar(&ttl, "ttl", 0, "time to live of the element; by default it does not expire")
-		put.Flags().DurationVar(&ttl, "expire", 0, "deprecated: use --ttl")
 	}
 	if k.DeleteArgs != "" {
 		addSubcommand(joinNonEmpty("delete", name, k.DeleteArgs), "Remove an element and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {
@@ -103,12 +102,11 @@ with a dash.`, k.Name),
 	if k.Name == "map" {
 		addPrefixCommands(addSubcommand, watch)
 	}
-	var jobStates bool
 	export := addSubcommand(joinNonEmpty("export", name), "Print "+all+" as JSON Lines", func(cmd *cobra.Command, c collection.Config, _ []string) error {
-		return k.Export(cmd.Context(), c, jobStates)
+		return k.Export(cmd.Context(), c)
 	})
 	if k.Name == "queue" {
-		export.Flags().BoolVar(&jobStates, "job-states", false, "include job states (delayed, taken, failed), so that an import restores them")
+		export.Flags().Bool("job-states", false, "no effect: an export always includes the job states (delayed, taken, failed)")
 	}
 	var recordFlags recordFlags
 	importCmd := addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {

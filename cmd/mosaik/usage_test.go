@@ -17,7 +17,6 @@ func TestNegativeValuesAreRejected(t *testing.T) {
 	for want, args := range map[string]string{
 		"put -- before arguments": "map put net m k -5.5",
 		"--ttl: -5s":              "map put net m k 1 --ttl -5s",
-		"--expire: -5s":           "map put net m k 1 --expire -5s",
 		"--count: -1":             "stream sub net s --count -1",
 		"--wait: -1s":             "status net --wait -1s",
 		"--history: -1":           "stream pub net s --history -1 --wait 1ms",

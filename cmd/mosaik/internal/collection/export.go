@@ -5,56 +5,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
-	"regexp"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
-// Export prints all elements in the format that Import reads. It includes the states of a queue's jobs only if
-// jobStates is set, because scripts and v0.3 expect lines without them. Otherwise it logs a warning with the number of
-// omitted states.
-func (k *Kind) Export(ctx context.Context, c Config, jobStates bool) error {
-	return k.withHandle(ctx, c, false, func(h handle) error {
-		if jobStates || k.Name != queueKind.Name {
-			return h.Client.(exportable).Export(ctx, c.Out)
-		}
-		filter := &stateFilter{out: c.Out}
-		err := h.Client.(exportable).Export(ctx, &lineWriter{each: filter.write})
-		if filter.omitted > 0 {
-			fmt.Fprintf(c.Log, "warning: the export omits the state of %s (delayed, taken or failed), which an import makes ready; use --job-states\n",
-				humanize.Count(filter.omitted, "job"))
-		}
-		return err
-	})
-}
-
-// jobState matches the trailing JSON members of an exported job that is not ready.
-var jobState = regexp.MustCompile(`,"state":"[a-z]+"(,"until":"[^"]+")?}\n$`)
-
-// stateFilter removes the job states from an export.
-type stateFilter struct {
-	out     io.Writer
-	omitted int
-}
-
-// write writes complete lines without their job states.
-func (f *stateFilter) write(lines []byte) error {
-	var filtered []byte
-	for line := range bytes.Lines(lines) {
-		tail := max(0, len(line)-100) // The members take fewer than 100 bytes.
-		if at := jobState.FindIndex(line[tail:]); at != nil {
-			filtered = append(append(filtered, line[:tail+at[0]]...), "}\n"...)
-			f.omitted++
-		} else {
-			filtered = append(filtered, line...)
-		}
-	}
-	_, err := f.out.Write(filtered)
-	return err
+// Export prints all elements in the format that Import reads.
+func (k *Kind) Export(ctx context.Context, c Config) error {
+	return k.withHandle(ctx, c, false, func(h handle) error { return h.Client.(exportable).Export(ctx, c.Out) })
 }
 
 // printElements prints all elements, one per line, with tabs between their parts. It reads an export, because that is a
