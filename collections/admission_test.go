@@ -20,7 +20,8 @@ import (
 func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		ctx, q := t.Context(), openJobs(t, net.Node(0), collections.Bounded(3), collections.MaxAttempts(1))
+		ctx, q := t.Context(), openJobs(t, net.Node(0), collections.Bounded(2)) // a dead letter does not count
+		mustSetPolicy(t, q, collections.JobPolicy{MaxAttempts: 1})
 		push := func(priority int, key string, evicted bool, fails error, want string) {
 			t.Helper()
 			o, err := q.Push(ctx, priority, key, 1)
@@ -125,7 +126,8 @@ func TestPushWithBusyWorkers(t *testing.T) {
 func TestImportKeepsJobStates(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		ctx, from := t.Context(), openJobs(t, net.Node(0), collections.MaxAttempts(1))
+		ctx, from := t.Context(), openJobs(t, net.Node(0))
+		mustSetPolicy(t, from, collections.JobPolicy{MaxAttempts: 1})
 		to := mustOpen[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "moved"))
 		mustWrite[int](t)(from.Push(ctx, 0, "dead", 1))
 		if err := mustTake(t, from, time.Hour).Return(ctx, 0); err != nil {

@@ -110,8 +110,7 @@ func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
 //     error instead if a step may have an outcome for the batch.
 //   - Run returns any other error, and does not commit the batch.
 //
-// After [ErrStepReused], or if a second write with [WithBatch] for the same items was rejected, Run returns that error without a
-// commit, whatever the handler returns.
+// After [ErrStepReused], Run returns that error without a commit, whatever the handler returns.
 //
 // The handler's context is canceled when ctx is done, and with the cause [ErrLost] when another reader may take over. Run then
 // ignores the handler's error. It waits while the log is offline. After a takeover, a Seek or a Delete, it waits for the cursor

@@ -51,7 +51,7 @@ func copyTo(target paymentLog) paymentHandler {
 		for _, item := range batch {
 			output = append(output, item.Value)
 		}
-		_, err := target.Append(collections.WithBatch(ctx, "copy", batch), output...)
+		_, err := target.Append(collections.Step(ctx, "copy"), output...)
 		return err
 	}
 }
@@ -78,66 +78,21 @@ func TestRunWritesOnceWhenBatchesDiffer(t *testing.T) {
 		if !errors.Is(err, crash) {
 			t.Errorf("Run returned %v instead of the handler's error", err)
 		}
-		checkRun(t, cursor, 20, copyTo(copies), "1-5 6-10 11-20 ", collections.BatchSize(20))
+		checkRun(t, cursor, 20, copyTo(copies), "1-5 6-25 ", collections.BatchSize(20))
 
 		before := c.voters[c.leader()].Version()
-		checkRun(t, cursor, 100, copyTo(copies), "21-100 ")
-		if writes := c.voters[c.leader()].Version() - before; writes > 4 {
-			t.Errorf("one batch took %d writes to the input log", writes)
+		checkRun(t, cursor, 100, copyTo(copies), "26-26 27-100 ") // an earlier reader may have made a step for item 26 alone
+		if writes := c.voters[c.leader()].Version() - before; writes > 5 {
+			t.Errorf("two batches took %d writes to the input log", writes)
 		}
 		checkNoError(t, cursor.Seek(t.Context(), collections.Oldest()))
-		checkRun(t, cursor, 100, copyTo(copies), "1-60 61-100 ", collections.BatchSize(60))
+		_, err = runTo(t, cursor, 100, copyTo(copies), collections.BatchSize(60))
+		checkIs(t, err, collections.ErrAlreadyFinished)
 		checkRead(t, copies, collections.Oldest(), collections.Next(), "1-100")
 
-		later := []paymentItem{{Offset: 100, Time: time.Now().Add(time.Hour)}}
-		if err := copyTo(copies)(t.Context(), later); !errors.Is(err, collections.ErrHistoryChanged) || !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("another item at an accepted offset: %v", err)
-		}
-		checkNotApplied(t, "an empty batch", copyTo(copies)(t.Context(), nil))
 		if _, err := runTo(t, cursor, 1, ignoreBatch, collections.BatchSize(0)); err == nil {
 			t.Error("Run has accepted a batch size of zero")
 		}
-	})
-}
-
-func TestRunRejectsSecondWriteOfBatch(t *testing.T) {
-	withLog(t, func(t *testing.T, c *logCluster) {
-		l := c.add()
-		copies, cursor := c.openCopies(), l.Cursor("copy")
-		m := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](c.Node(0), "copies"))
-		appendPayments(t, l, 1, 4, 0)
-		transact := func(ctx context.Context, batch []paymentItem) error {
-			_, err := m.Tx(collections.WithBatch(ctx, "copy", batch), func(tx *collections.Tx[string, int]) error {
-				tx.Delete("ann")
-				return nil
-			})
-			return err
-		}
-		// The first write is new in one run, and a duplicate in the next.
-		for _, write := range []paymentHandler{copyTo(copies), copyTo(copies), transact, transact} {
-			_, err := runTo(t, cursor, 5, func(ctx context.Context, batch []paymentItem) error {
-				checkNoError(t, write(ctx, batch))
-				checkNotApplied(t, "a second write with another context", write(t.Context(), batch))
-				checkNotApplied(t, "a second write for one item", write(ctx, []paymentItem{{Offset: 2}}))
-				return nil
-			})
-			if at := must(l.Info(t.Context())).Cursors[0].Offset; at != 1 || !errors.Is(err, collections.ErrNotApplied) {
-				t.Fatalf("Run has stopped at %d and returned %v", at, err)
-			}
-		}
-
-		appendPayments(t, l, 5, 6, 0)
-		checkRun(t, cursor, 6, func(ctx context.Context, batch []paymentItem) (err error) {
-			if err := copyTo(copies)(ctx, batch); !errors.Is(err, collections.ErrBatchOverlap) {
-				t.Errorf("an overlapping write returned %v", err)
-			}
-			for i := range batch { // the failed write does not count
-				err = errors.Join(err, copyTo(copies)(ctx, batch[i:i+1]))
-			}
-			_, other := m.Put(collections.WithBatch(ctx, "other", batch), "ann", 1)
-			return errors.Join(err, other, transact(ctx, batch[4:]))
-		}, "1-6 ")
-		checkRead(t, copies, collections.Oldest(), collections.Next(), "1-6")
 	})
 }
 
@@ -234,51 +189,29 @@ func TestRunStopsAtLostAndUndecodableItems(t *testing.T) {
 	})
 }
 
-// The write of a batch covers all its items, even if the handler has reordered them.
-func TestReorderedBatchIsWrittenOnce(t *testing.T) {
-	withLogClient(t, func(t *testing.T, _ *testnet.Sim, c *collections.LogClient[payment]) {
-		batch := []paymentItem{{Offset: 2}, {Offset: 1}, {Offset: 4}, {Offset: 3}}
-		must(c.Append(collections.WithBatch(t.Context(), "sum", batch), payment{}))
-		before := must(c.Info(t.Context())).Next
-		for i := range batch {
-			must(c.Append(collections.WithBatch(t.Context(), "sum", batch[i:i+1]), payment{}))
-		}
-		if repeated := must(c.Info(t.Context())).Next - before; repeated != 0 {
-			t.Errorf("%d items were written again", repeated)
-		}
-	})
-}
-
 func TestApplyAddsAtomically(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
-		ctx, batch := t.Context(), []paymentItem{{Offset: 1}, {Offset: 2}}
+		ctx := t.Context()
 		m := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "balances"))
 		client := must(collections.NewMapClient[string, int](net.Node(1), "balances"))
 		defer client.Close()
 		must(m.Put(ctx, "rich", math.MaxInt))
 		type write = collections.MapWrite[string, int]
-		once := collections.WithBatch(ctx, "stage", batch)
-		if _, err := client.Apply(once, write{Add: map[string]int{"ann": -1, "rich": 1, "zoe": 1}, Delete: []string{"rich"}}); !errors.Is(err, collections.ErrOverflow) {
+		numbered := func(n uint64) context.Context { return collections.WithSequence(ctx, "stage", n) }
+		if _, err := client.Apply(numbered(1), write{Add: map[string]int{"ann": -1, "rich": 1, "zoe": 1}, Delete: []string{"rich"}}); !errors.Is(err, collections.ErrOverflow) {
 			t.Errorf("a write with an overflow returned %v", err)
 		}
 		transfer := write{Add: map[string]int{"ann": -5, "bob": 2, "eve": 3}, If: []collections.Condition[string, int]{{Key: "rich", Absent: true}}}
-		if must(client.Apply(once, transfer)).OK {
+		if must(client.Apply(numbered(2), transfer)).OK {
 			t.Error("the condition was ignored")
 		}
 		transfer.If = nil
-		keyed := collections.WithIdempotencyKey(ctx, "transfer")
+		once, keyed := numbered(3), collections.WithIdempotencyKey(ctx, "transfer")
 		for i, ctx := range []context.Context{once, keyed, once, keyed, keyed, keyed} {
 			if out := must(client.Apply(ctx, transfer)); !out.OK || out.Duplicate != (i > 1) {
 				t.Errorf("write %d returned %+v", i, out)
 			}
-		}
-		_, err := m.Tx(collections.WithBatch(ctx, "stage", []paymentItem{{Offset: 2}, {Offset: 3}}), func(tx *collections.Tx[string, int]) error {
-			tx.Delete("ann")
-			return nil
-		})
-		if !errors.Is(err, collections.ErrBatchOverlap) {
-			t.Errorf("an overlapping transaction returned %v", err)
 		}
 		checkNoError(t, m.Strong(ctx))
 		var values []int

@@ -89,7 +89,7 @@
 //
 // These functions return a context instead of an option. It affects only the calls to which you pass it:
 //
-//   - [Step], [WithIdempotencyKey], [WithSequence], [WithSequenceAfter] and the deprecated [WithBatch] give a write an identity.
+//   - [Step], [WithIdempotencyKey], [WithSequence] and [WithSequenceAfter] give a write an identity.
 //   - [WithStaleReads] lets a client read without a quorum.
 //   - [WithReady] makes a watch report when it has caught up.
 //

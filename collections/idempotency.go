@@ -29,7 +29,7 @@ var (
 
 	// ErrSequenceForgotten reports that a collection cannot tell whether it has accepted a sequence number, because the source
 	// has had too many gaps since. An earlier write with that number may have been applied. This one was not, so the error wraps
-	// [ErrNotApplied]. Retrying does not help. [LogJob.ExactlyOnce] also causes it for a finished item whose condition was false.
+	// [ErrNotApplied]. Retrying does not help.
 	ErrSequenceForgotten = fault.ErrSequenceForgotten
 
 	// ErrSequenceMissing reports that a collection lacks the previous write of [WithSequenceAfter], for example because it was

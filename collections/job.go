@@ -3,7 +3,6 @@ package collections
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"time"
 
@@ -13,22 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
-
-// MaxAttempts limits how often a job of a [PriorityQueue] can be claimed. After n attempts without [Job.Done], the job
-// becomes a dead letter: it stays in the state [JobFailed] until [PriorityQueue.Retry] is called. By default there is
-// no limit. The limit of the handle that last claimed the job applies, unless the queue's [JobPolicy] sets a limit.
-//
-// Deprecated: Set [JobPolicy].MaxAttempts with the SetPolicy method of the queue or the worker group. That limit is stored,
-// and applies to all workers.
-func MaxAttempts(n int) Option {
-	return scopeMaxAttempts.of(func(o *options) error {
-		if n < 1 {
-			return fmt.Errorf("collections: MaxAttempts: %d is less than 1", n)
-		}
-		o.MaxAttempts = uint64(n)
-		return nil
-	})
-}
 
 // Job is an entry of a [PriorityQueue] that this process has claimed with [PriorityQueue.Take]. Its methods are safe
 // for concurrent use.

@@ -89,7 +89,7 @@ func TestJobsAreDoneOnce(t *testing.T) {
 			}
 			for range 4 {
 				workers.Go(func() {
-					err := q.Work(ctx, 3*time.Second, func(_ context.Context, job *collections.Job[int, string, int]) error {
+					err := q.RunPool(ctx, oneWorker(3*time.Second), func(_ context.Context, job *collections.Job[int, string, int]) error {
 						mu.Lock()
 						processed[job.Entry().Key]++
 						order = append(order, job.Entry().Priority)
@@ -97,7 +97,7 @@ func TestJobsAreDoneOnce(t *testing.T) {
 						time.Sleep(10 * time.Second) // more than three leases
 						return nil
 					})
-					if !errors.Is(err, context.Canceled) {
+					if err != nil {
 						t.Error(err)
 					}
 				})
@@ -175,7 +175,8 @@ func TestShutdownReleasesJobs(t *testing.T) {
 func TestJobSettlement(t *testing.T) {
 	t.Parallel()
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		q, other := openJobs(t, net.Node(0), collections.MaxAttempts(3)), openJobs(t, net.Node(1), collections.MaxAttempts(3))
+		q, other := openJobs(t, net.Node(0)), openJobs(t, net.Node(1))
+		mustSetPolicy(t, q, collections.JobPolicy{MaxAttempts: 3})
 		ctx := t.Context()
 		mustWrite[int](t)(q.Push(ctx, 1, "a", 1))
 		if _, err := q.Take(ctx, time.Millisecond); !errors.Is(err, collections.ErrNotApplied) {
@@ -316,16 +317,17 @@ func TestJobInTransaction(t *testing.T) {
 	})
 }
 
-// Work retries a failed job with backoff, and cancels the handler of a lost job.
-func TestWorkRetriesWithBackoff(t *testing.T) {
+// A pool retries a failed job with backoff, and cancels the handler of a lost job.
+func TestPoolRetriesWithBackoff(t *testing.T) {
 	t.Parallel()
 	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
 		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustSetPolicy(t, qs[0], collections.JobPolicy{Jitter: -1})
 		ctx, cancel := context.WithCancel(t.Context())
 		start := time.Now()
 		var tries []time.Duration
-		err := qs[0].Work(ctx, time.Second, func(ctx context.Context, job *collections.Job[int, string, int]) error {
+		err := qs[0].RunPool(ctx, oneWorker(time.Second), func(ctx context.Context, job *collections.Job[int, string, int]) error {
 			tries = append(tries, time.Since(start).Round(time.Second))
 			if job.Attempt() == 4 {
 				cancel()
@@ -333,7 +335,7 @@ func TestWorkRetriesWithBackoff(t *testing.T) {
 			}
 			return errors.New("handler failed")
 		})
-		if want := []time.Duration{0, 1 * time.Second, 3 * time.Second, 7 * time.Second}; !errors.Is(err, context.Canceled) || !slices.Equal(tries, want) {
+		if want := []time.Duration{0, 1 * time.Second, 3 * time.Second, 7 * time.Second}; err != nil || !slices.Equal(tries, want) {
 			t.Errorf("tried after %v, want %v: %v", tries, want, err)
 		}
 		if got := jobStates(qs[0]); got != "a ready 3" {
@@ -343,7 +345,7 @@ func TestWorkRetriesWithBackoff(t *testing.T) {
 		leader := net.IndexOf(qs[0].Status().Group.Leader)
 		ctx, cancel = context.WithCancel(t.Context())
 		defer cancel()
-		err = qs[(leader+1)%3].Work(ctx, 5*time.Second, func(ctx context.Context, _ *collections.Job[int, string, int]) error {
+		err = qs[(leader+1)%3].RunPool(ctx, oneWorker(5*time.Second), func(ctx context.Context, _ *collections.Job[int, string, int]) error {
 			start := time.Now()
 			net.Isolate((leader + 1) % 3)
 			<-ctx.Done()
@@ -353,7 +355,7 @@ func TestWorkRetriesWithBackoff(t *testing.T) {
 			cancel()
 			return ctx.Err()
 		})
-		if !errors.Is(err, context.Canceled) {
+		if err != nil {
 			t.Error(err)
 		}
 		mustTake(t, qs[leader], time.Second)

@@ -64,8 +64,7 @@ func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int],
 // JobPolicy describes how a [PriorityQueue] retries jobs, and how long it keeps dead letters and results. It is stored in the
 // queue, so it applies to all workers. A zero field selects its default.
 type JobPolicy struct {
-	// MaxAttempts is the number of attempts after which a job becomes a dead letter. By default, the [MaxAttempts] option
-	// of the worker's handle applies, and without that option there is no limit.
+	// MaxAttempts is the number of attempts after which a job becomes a dead letter. By default there is no limit.
 	MaxAttempts int
 
 	// Backoff is the delay after the first failed attempt. The default is 1 s, and the minimum is 1 ms.

@@ -15,14 +15,14 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Closing the queue cancels the handlers of Work immediately, because other workers can then claim their jobs.
+// Closing the queue cancels the handlers of a pool immediately, because other workers can then claim their jobs.
 func TestCloseCancelsHandlers(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
 		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
 		start, canceled := make(chan struct{}), make(chan time.Time, 1)
-		go qs[0].Work(t.Context(), time.Hour, func(ctx context.Context, _ *collections.Job[int, string, int]) error {
+		go qs[0].RunPool(t.Context(), oneWorker(time.Hour), func(ctx context.Context, _ *collections.Job[int, string, int]) error {
 			close(start)
 			<-ctx.Done()
 			canceled <- time.Now()
@@ -58,7 +58,7 @@ func TestCloseWhileTakeWaits(t *testing.T) {
 	})
 }
 
-// A handler can settle its job in a transaction. Work treats that like any other Done or Return.
+// A handler can settle its job in a transaction. The pool treats that like any other Done or Return.
 func TestHandlerSettlesJobInTransaction(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
@@ -69,7 +69,7 @@ func TestHandlerSettlesJobInTransaction(t *testing.T) {
 		mustWrite[int](t)(q.Push(t.Context(), 1, "a", 1))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := q.Work(ctx, 3*time.Second, func(within context.Context, job *collections.Job[int, string, int]) error {
+		err := q.RunPool(ctx, oneWorker(3*time.Second), func(within context.Context, job *collections.Job[int, string, int]) error {
 			defer cancel()
 			_, err := q.Tx(within, func(ctx context.Context, tx *jobQueue) error {
 				if _, err := tx.Push(ctx, 1, "b", 1); err != nil {
@@ -84,7 +84,7 @@ func TestHandlerSettlesJobInTransaction(t *testing.T) {
 			}
 			return err
 		})
-		if !errors.Is(err, context.Canceled) {
+		if err != nil {
 			t.Error(err)
 		}
 		if got := jobStates(q); got != "b ready 0" {
@@ -131,16 +131,17 @@ func TestCloseAfterTransactions(t *testing.T) {
 	})
 }
 
-// A panic in the handler is a failed attempt: Work continues, and the job is retried after the backoff.
-func TestWorkRecoversPanics(t *testing.T) {
+// A panic in the handler is a failed attempt: the pool continues, and the job is retried after the backoff.
+func TestPoolRecoversPanics(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
 		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustSetPolicy(t, qs[0], collections.JobPolicy{Jitter: -1})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		start := time.Now()
-		_ = qs[0].Work(ctx, time.Minute, func(_ context.Context, job *intJob) error {
+		_ = qs[0].RunPool(ctx, oneWorker(time.Minute), func(_ context.Context, job *intJob) error {
 			if job.Attempt() == 1 {
 				panic("bad job")
 			}

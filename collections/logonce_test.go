@@ -72,7 +72,7 @@ func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 					if skips(p.N) {
 						return nil
 					}
-					o, err := sums.Add(j.ExactlyOnce(ctx, "fee"), p.Account, p.N)
+					o, err := sums.Add(collections.Step(ctx, "fee"), p.Account, p.N)
 					if o.Duplicate {
 						duplicates.Add(1)
 					}
@@ -84,7 +84,7 @@ func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 					case rand.IntN(50) == 0:
 						return collections.Snooze(time.Millisecond)
 					}
-					_, err = invoices.Append(j.ExactlyOnce(ctx, "invoice"), p)
+					_, err = invoices.Append(collections.Step(ctx, "invoice"), p)
 					return err
 				})
 			})
@@ -147,15 +147,23 @@ func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 	})
 }
 
+// leaseOffset calls TakeLease, which must return the item at an offset.
+func leaseOffset(t *testing.T, w *collections.Workers[payment], offset uint64) collections.LeasedItem[payment] {
+	t.Helper()
+	leased, ok, err := w.TakeLease(t.Context(), time.Hour, time.Minute)
+	if !ok || err != nil || leased.Item.Offset != offset {
+		t.Fatalf("TakeLease returned %+v, %v, want the offset %d", leased, err, offset)
+	}
+	return leased
+}
+
 func TestExactlyOnceStepsAndConditions(t *testing.T) {
 	localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
 		ctx, l := t.Context(), openPayments(t, member)
 		replica := openCounters(t, member)
 		m, w := connectCounters(t, client), l.Workers("a/b")
 		appendPayments(t, l, 1, 2, 0)
-		first := takeOffset(t, w, 1)
-		second, _, err := w.TakeLease(ctx, time.Hour, 0)
-		checkNoError(t, err)
+		first, second := leaseOffset(t, w, 1).Identity, leaseOffset(t, w, 2).Identity
 		check := func(what string, ok, duplicate bool, o collections.Outcome[int], err error) {
 			t.Helper()
 			if err != nil || o.OK != ok || o.Duplicate != duplicate {
@@ -170,7 +178,7 @@ func TestExactlyOnceStepsAndConditions(t *testing.T) {
 		must(m.Put(ctx, "n", 1))
 		swap("a failed condition", false, false, first.ExactlyOnce(ctx, "swap"), 0, 2)
 		swap("the next attempt", true, false, first.ExactlyOnce(ctx, "swap"), 1, 2)
-		swap("another item", true, false, second.Identity.ExactlyOnce(ctx, "swap"), 2, 3)
+		swap("another item", true, false, second.ExactlyOnce(ctx, "swap"), 2, 3)
 		swap("a repetition", true, true, first.ExactlyOnce(ctx, "swap"), 3, 4)
 		swap("another step", true, false, first.ExactlyOnce(ctx, "again"), 3, 5)
 		for _, want := range []bool{false, true} {
@@ -190,7 +198,7 @@ func TestExactlyOnceStepsAndConditions(t *testing.T) {
 		}
 		for _, invalid := range []context.Context{
 			first.ExactlyOnce(ctx, ""), first.ExactlyOnce(ctx, strings.Repeat("x", 257)),
-			collections.ItemIdentity("").ExactlyOnce(ctx, "a"), second.Identity[1:].ExactlyOnce(ctx, "a"),
+			collections.ItemIdentity("").ExactlyOnce(ctx, "a"), second[1:].ExactlyOnce(ctx, "a"),
 		} {
 			_, err := m.Put(invalid, "n", 0)
 			checkIs(t, err, collections.ErrNotApplied)
@@ -207,9 +215,9 @@ func TestExactlyOnceAfterARestoreOfTheLog(t *testing.T) {
 		ctx, m, l := t.Context(), connectCounters(t, net.Node(2)), openPayments(t, net.Node(0))
 		process := func(offsets ...uint64) {
 			for _, offset := range offsets {
-				job := takeOffset(t, l.Workers("w"), offset)
-				must(m.Add(job.ExactlyOnce(ctx, "sum"), "sum", job.Item().Value.N))
-				checkNoError(t, job.Done(ctx))
+				leased := leaseOffset(t, l.Workers("w"), offset)
+				must(m.Add(leased.Identity.ExactlyOnce(ctx, "sum"), "sum", leased.Item.Value.N))
+				checkNoError(t, l.Workers("w").CompleteLease(ctx, leased.Token))
 			}
 		}
 		must(l.Append(ctx, payment{N: 1}))

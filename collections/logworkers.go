@@ -80,7 +80,7 @@ func OnTrimmed(f func(*TrimmedError)) WorkersOption {
 	return func(o *workersOptions) { o.onTrimmed = f }
 }
 
-// LogJob is an item of a [Log] that this process has claimed. Except for Item and ExactlyOnce, it has the methods of [Job].
+// LogJob is an item of a [Log] that this process has claimed. Except for Item, it has the methods of [Job].
 type LogJob[T any] struct {
 	jobOps
 	item Item[T]

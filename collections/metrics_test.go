@@ -86,7 +86,8 @@ func TestMetrics(t *testing.T) {
 		stopLost()
 		check(map[string]float64{"watchers map m": 0})
 
-		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", collections.MaxAttempts(1)))
+		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "jobs"))
+		mustSetPolicy(t, q, collections.JobPolicy{MaxAttempts: 1})
 		for _, k := range []string{"a", "b", "c"} {
 			mustWrite[int](t)(q.Push(t.Context(), 1, k, 1))
 		}

@@ -242,11 +242,6 @@ func TTL(d time.Duration) PutOption {
 	}
 }
 
-// Expire sets the time to live of the entry.
-//
-// Deprecated: Use [TTL].
-func Expire(after time.Duration) PutOption { return TTL(after) }
-
 func putOptionsOf(opts []PutOption) (o putOptions) {
 	for _, opt := range opts {
 		opt(&o)

@@ -3,7 +3,6 @@ package collections
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
 )
@@ -44,14 +43,5 @@ func TestTwoSecretOptions(t *testing.T) {
 	// allowed: the key is derived from both secrets
 	if _, err := parseOptions("x", []Option{set, WithSecret("b")}); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestExpireIsTTL(t *testing.T) {
-	t.Parallel()
-	for _, d := range []time.Duration{-time.Second, 0, time.Minute} {
-		if got, want := putOptionsOf([]PutOption{Expire(d)}), putOptionsOf([]PutOption{TTL(d)}); got != want {
-			t.Errorf("Expire(%v) sets %+v, want %+v", d, got, want)
-		}
 	}
 }

@@ -41,7 +41,6 @@ var (
 	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}
 	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []engine.Kind{engine.KindMap, engine.KindLock, engine.KindKeyedLock, engine.KindLog}}
-	scopeMaxAttempts      = &optionScope{name: "MaxAttempts", kinds: []engine.Kind{engine.KindQueue, engine.KindLog}, ignoredBy: []role{roleReader}}
 	scopeObserver         = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
 	scopeQuota            = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
 	scopeShareValues      = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}, ignoredBy: []role{roleClient}}

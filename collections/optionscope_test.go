@@ -34,7 +34,6 @@ func TestOptionScopes(t *testing.T) {
 		"KeepBytes":          {KeepBytes(0), "log", ""},
 		"KeepFor":            {KeepFor(time.Hour), "log", ""},
 		"LeaseTime":          {LeaseTime(defaultLeaseTime), "map log lock keyedlock", ""},
-		"MaxAttempts":        {MaxAttempts(1), "queue log", "reader"},
 		"Observer":           {Observer(), all, "client"},
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
 		"RequireTicket":      {RequireTicket(nil), all, ""},

@@ -208,36 +208,23 @@ func TestPoolTimeoutIsAFailedAttempt(t *testing.T) {
 
 func TestSnoozeAndPermanentErrors(t *testing.T) {
 	t.Parallel()
-	for name, run := range map[string]func(context.Context, *jobQueue, func(context.Context, *intJob) error){
-		"pool": func(ctx context.Context, q *jobQueue, h func(context.Context, *intJob) error) {
-			_ = q.RunPool(ctx, collections.Pool{}, h)
-		},
-		"work": func(ctx context.Context, q *jobQueue, h func(context.Context, *intJob) error) {
-			_ = q.Work(ctx, time.Minute, h)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			withJobs(t, 1, func(t *testing.T, net *testnet.Sim, qs []*jobQueue) {
-				mustWrite[int](t)(qs[0].Push(t.Context(), 0, "a", 0))
-				var calls atomic.Int32
-				start := time.Now()
-				startGoroutine(t, func(ctx context.Context) {
-					run(ctx, qs[0], func(context.Context, *intJob) error {
-						if calls.Add(1) <= 5 {
-							return fmt.Errorf("rate limit: %w", collections.Snooze(time.Second))
-						}
-						return fmt.Errorf("charge: %w", collections.Permanent(errors.New("card expired")))
-					})
-				})
-				net.WaitFor("the dead letter", func() bool { return qs[0].Status().Jobs.Failed == 1 })
-				checkJobs(t, qs[0], "a failed 1")
-				if s := qs[0].Status().Jobs; calls.Load() != 6 || time.Since(start) < 5*time.Second || s.FailedAttempts != 1 || s.LastError != "charge: card expired" {
-					t.Errorf("%d calls in %v: %+v", calls.Load(), time.Since(start), s)
-				}
-			}, collections.MaxAttempts(3))
+	withJobs(t, 1, func(t *testing.T, net *testnet.Sim, qs []*jobQueue) {
+		mustSetPolicy(t, qs[0], collections.JobPolicy{MaxAttempts: 3})
+		mustWrite[int](t)(qs[0].Push(t.Context(), 0, "a", 0))
+		var calls atomic.Int32
+		start := time.Now()
+		startPool(t, qs[0], collections.Pool{}, func(context.Context, *intJob) error {
+			if calls.Add(1) <= 5 {
+				return fmt.Errorf("rate limit: %w", collections.Snooze(time.Second))
+			}
+			return fmt.Errorf("charge: %w", collections.Permanent(errors.New("card expired")))
 		})
-	}
+		net.WaitFor("the dead letter", func() bool { return qs[0].Status().Jobs.Failed == 1 })
+		checkJobs(t, qs[0], "a failed 1")
+		if s := qs[0].Status().Jobs; calls.Load() != 6 || time.Since(start) < 5*time.Second || s.FailedAttempts != 1 || s.LastError != "charge: card expired" {
+			t.Errorf("%d calls in %v: %+v", calls.Load(), time.Since(start), s)
+		}
+	})
 }
 
 // The policy is set on one node and applies to the workers of another node.
@@ -269,7 +256,7 @@ func TestBackoffGrowsAndHasJitter(t *testing.T) {
 				t.Errorf("retry %d came after %v to %v, want %v with 25%% jitter", i+1, low, high, want)
 			}
 		}
-	}, collections.MaxAttempts(1))
+	})
 }
 
 // A handler that is slow to stop keeps its replacement waiting, even beyond its original lease.
@@ -330,13 +317,13 @@ func TestReplacementStartsWhenTheLeaseOfACrashedWorkerExpires(t *testing.T) {
 	})
 }
 
-func TestWorkCancelsARemovedJobPromptly(t *testing.T) {
+func TestPoolCancelsARemovedJobPromptly(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := serverAndWorkers(t, net)
 		canceled := make(chan error, 1)
 		startGoroutine(t, func(ctx context.Context) {
-			_ = qs[1].Work(ctx, 10*time.Minute, func(ctx context.Context, _ *intJob) error {
+			_ = qs[1].RunPool(ctx, oneWorker(10*time.Minute), func(ctx context.Context, _ *intJob) error {
 				canceled <- runFor(ctx, time.Hour)
 				return ctx.Err()
 			})
@@ -346,9 +333,6 @@ func TestWorkCancelsARemovedJobPromptly(t *testing.T) {
 		start := time.Now()
 		if err := <-canceled; err != collections.ErrLost || time.Since(start) > 100*time.Millisecond {
 			t.Errorf("the handler was canceled after %v with %v", time.Since(start), err)
-		}
-		if qs[0].Status().Jobs.Managed {
-			t.Error("Work made the queue managed")
 		}
 	})
 }

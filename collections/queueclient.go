@@ -25,8 +25,8 @@ type PriorityQueueClient[P cmp.Ordered, K comparable, V any] struct {
 	writer PriorityQueue[P, K, V]
 }
 
-// NewPriorityQueueClient returns a client of the queue with this name; see [NewMapClient]. [MaxAttempts] applies to the jobs
-// that it takes, and [Bounded] applies if this client is the first to declare types.
+// NewPriorityQueueClient returns a client of the queue with this name; see [NewMapClient]. [Bounded] applies if this
+// client is the first to declare types.
 func NewPriorityQueueClient[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*PriorityQueueClient[P, K, V], error) {
 	c, w, err := openClientHandle(net, engine.KindQueue, name, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
 	if err != nil {
@@ -272,13 +272,6 @@ func (q *PriorityQueueClient[P, K, V]) SetPolicy(ctx context.Context, p JobPolic
 // Take is [PriorityQueue.Take].
 func (q *PriorityQueueClient[P, K, V]) Take(ctx context.Context, lease time.Duration) (*Job[P, K, V], error) {
 	return q.writer.Take(ctx, lease)
-}
-
-// Work is [PriorityQueue.Work].
-//
-// Deprecated: Use Queue.Run of package jobs or [PriorityQueueClient.RunPool].
-func (q *PriorityQueueClient[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
-	return q.writer.Work(ctx, lease, do)
 }
 
 // RunPool is [PriorityQueue.RunPool].

@@ -105,7 +105,7 @@ type ScheduleInfo struct {
 	// Error is why the member that was asked cannot compute the ticks, such as an unknown time zone. It is usually empty.
 	Error string
 	// LastJob is when a tick last created a job, or zero if none has. It can also be zero for a unique template whose latest job
-	// was completed before the member restarted or joined, and it is zero if the member runs v0.12 or an earlier release.
+	// was completed before the member restarted or joined.
 	LastJob time.Time
 	// SkipReason explains why the latest tick of a unique template created no job. It is empty if the tick created one. The text
 	// is meant for people, and may change.

@@ -141,8 +141,8 @@ func TestSlowDisksKeepJobs(t *testing.T) {
 			return ctx.Err()
 		}
 		var wg sync.WaitGroup
-		wg.Go(func() { replica.Work(ctx, 10*time.Second, work) })
-		wg.Go(func() { client.Work(ctx, 10*time.Second, work) })
+		wg.Go(func() { replica.RunPool(ctx, oneWorker(10*time.Second), work) })
+		wg.Go(func() { client.RunPool(ctx, oneWorker(10*time.Second), work) })
 		wg.Wait()
 		checkJobs(t, replica, "")
 	})

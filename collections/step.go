@@ -24,9 +24,7 @@ import (
 //
 // The collection keeps the outcome until the job, item or batch is finished, so also for a dead letter; see [ErrAlreadyFinished].
 // While it has a million outcomes or 256 MiB of them, new steps fail with groups.ErrOverloaded. A step fails with [ErrLost] if the
-// handler is known to have lost its job or cursor, and with groups.ErrUnsupportedByMember while a member runs an earlier release.
-// The first step also fails with that error while a member with an unknown release is unreachable. If the handler then returns or
-// wraps that error, its job is snoozed and uses no attempt.
+// handler is known to have lost its job or cursor.
 func Step(ctx context.Context, name string) context.Context { return engine.WithStep(ctx, name) }
 
 // ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes, or a retry has used it
@@ -45,8 +43,7 @@ var ErrStepReused = fault.ErrStepReused
 // The option also fails an attempt that repeats a step with an equal write, unless the earlier write has returned an error. Such a
 // job is retried according to its policy.
 //
-// The option applies to the handlers of this handle, and is not stored. Their steps raise the targets to format 8, and fail with
-// groups.ErrUnsupportedByMember while a member of a target runs an earlier release. Other collections ignore the option.
+// The option applies to the handlers of this handle, and is not stored. Other collections ignore the option.
 func StrictSteps() Option {
 	return scopeStrictSteps.of(func(o *options) error {
 		o.StrictSteps = true
@@ -59,6 +56,10 @@ func StrictSteps() Option {
 // [Cursor.Run] stops. To skip the finished work, return nil instead. To rebuild the target, clear it and delete the [Source] that
 // the error names. The error wraps [ErrNotApplied].
 var ErrAlreadyFinished = fault.ErrAlreadyFinished
+
+// ErrBatchOverlap reports a [Step] for a batch of which the collection has finished only a part, as after a Seek to an earlier
+// position. [Cursor.Run] handles it by splitting the batch. The error wraps [ErrNotApplied].
+var ErrBatchOverlap = fault.ErrBatchOverlap
 
 // ID returns 32 hexadecimal digits that are the same in all attempts of the job, and differ for every other job, even for one with
 // the same key. Use it as the idempotency key for an external API. The first call of an attempt reads the queue or the log, and

@@ -63,8 +63,8 @@ func TestStepMemoryStaysFlat(t *testing.T) {
 	})
 }
 
-// BenchmarkStep compares the CPU time of items with one write to three replicas. It alternates between handlers with Step, with
-// ExactlyOnce and without a write, so that changes of the host's speed affect them alike. An operation is 1,000 items of each.
+// BenchmarkStep measures the CPU time of a step that writes to three replicas. It alternates between handlers with a step and
+// without a write, so that changes of the host's speed affect them alike. An operation is 1,000 items of each.
 func BenchmarkStep(b *testing.B) {
 	const items = 1000
 	for _, role := range []string{"replica", "client"} {
@@ -87,9 +87,6 @@ func BenchmarkStep(b *testing.B) {
 				func(ctx context.Context, _ *collections.LogJob[int]) error {
 					return errorOf(add(collections.Step(ctx, "add"), "n", 1))
 				},
-				func(ctx context.Context, j *collections.LogJob[int]) error {
-					return errorOf(add(j.ExactlyOnce(ctx, "add"), "n", 1))
-				},
 				func(context.Context, *collections.LogJob[int]) error { return nil },
 			}
 			var spent [len(handlers)]time.Duration
@@ -101,10 +98,7 @@ func BenchmarkStep(b *testing.B) {
 					spent[i] += proctest.CPUTime(b) - start
 				}
 			}
-			step, once := float64(spent[0]-spent[2]), float64(spent[1]-spent[2])
-			b.ReportMetric(step/float64(b.N*items), "cpu-ns/Step")
-			b.ReportMetric(once/float64(b.N*items), "cpu-ns/ExactlyOnce")
-			b.ReportMetric(step/once, "ratio")
+			b.ReportMetric(float64(spent[0]-spent[1])/float64(b.N*items), "cpu-ns/Step")
 		})
 	}
 }

@@ -31,6 +31,11 @@ func serverAndWorkers(t *testing.T, net *testnet.Sim, opts ...collections.Option
 	return all
 }
 
+// oneWorker returns a pool with one worker, whose handler is canceled as soon as the pool stops.
+func oneWorker(lease time.Duration) collections.Pool {
+	return collections.Pool{Lease: lease, GracePeriod: -1}
+}
+
 // startGoroutine runs f until stop is called or the test finishes. stop waits for f.
 func startGoroutine(t *testing.T, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -44,8 +49,8 @@ func startGoroutine(t *testing.T, f func(context.Context)) (stop func()) {
 	return stop
 }
 
-// Work renews the lease for as long as it waits for the handler.
-func TestWorkRenewsUntilHandlerReturns(t *testing.T) {
+// A pool renews the lease for as long as it waits for the handler.
+func TestPoolRenewsUntilHandlerReturns(t *testing.T) {
 	t.Parallel()
 	for name, begin := range map[string]func(ctx context.Context, stop func(), job *intJob){
 		"after the context is canceled":          func(_ context.Context, stop func(), _ *intJob) { stop() },
@@ -58,7 +63,7 @@ func TestWorkRenewsUntilHandlerReturns(t *testing.T) {
 				qs := serverAndWorkers(t, net)
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
-				_ = qs[1].Work(ctx, 2*time.Second, func(ctx context.Context, job *intJob) error {
+				_ = qs[1].RunPool(ctx, oneWorker(2*time.Second), func(ctx context.Context, job *intJob) error {
 					defer stop()
 					begin(ctx, stop, job)
 					wait, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -93,7 +98,7 @@ func TestHandlerIsCanceledBeforeNextAttempt(t *testing.T) {
 				net.SetLink(0, 1, testnet.Link{Delay: c.delay})
 				started := make(chan context.Context, 1)
 				startGoroutine(t, func(ctx context.Context) {
-					_ = qs[1].Work(ctx, c.lease, func(ctx context.Context, job *intJob) error {
+					_ = qs[1].RunPool(ctx, oneWorker(c.lease), func(ctx context.Context, job *intJob) error {
 						if c.extend != 0 {
 							_ = job.Extend(ctx, c.extend)
 						}
@@ -125,11 +130,12 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 			t.Run(fmt.Sprint(outage, " worker stops ", stops), func(t *testing.T) {
 				t.Parallel()
 				withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
-					qs := serverAndWorkers(t, net, collections.MaxAttempts(1))
+					qs := serverAndWorkers(t, net)
+					mustSetPolicy(t, qs[1], collections.JobPolicy{MaxAttempts: 1})
 					var runs atomic.Int32
 					work := func(q *jobQueue) (stop func()) {
 						return startGoroutine(t, func(ctx context.Context) {
-							_ = q.Work(ctx, time.Second, func(ctx context.Context, job *intJob) error {
+							_ = q.RunPool(ctx, oneWorker(time.Second), func(ctx context.Context, job *intJob) error {
 								runs.Add(1)
 								if job.Attempt() != 1 || ctx.Err() != nil {
 									t.Errorf("attempt %d, context %v", job.Attempt(), ctx.Err())
@@ -195,30 +201,31 @@ func workUntilLast[V any](t *testing.T, q *collections.PriorityQueue[int, string
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	err := q.Work(ctx, time.Minute, func(_ context.Context, job *collections.Job[int, string, V]) error {
+	err := q.RunPool(ctx, oneWorker(time.Minute), func(_ context.Context, job *collections.Job[int, string, V]) error {
 		keys = append(keys, job.Entry().Key)
 		if job.Entry().Key == "last" {
 			cancel()
 		}
 		return nil
 	})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("Work returned after %q: %v", keys, err)
+	if err != nil || !errors.Is(ctx.Err(), context.Canceled) {
+		t.Errorf("RunPool returned after %q: %v", keys, err)
 	}
 	return keys
 }
 
 // A worker skips jobs that its type cannot hold and runs the jobs behind them. The skipped jobs keep their order and
 // attempts, and cause no writes while no other job is waiting.
-func TestWorkSkipsUnreadableJobs(t *testing.T) {
+func TestPoolSkipsUnreadableJobs(t *testing.T) {
 	t.Parallel()
 	type narrow = int16
 	type wide = int
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		ctx, once := t.Context(), collections.MaxAttempts(1)
-		old := mustOpen[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs", once))
+		ctx := t.Context()
+		old := mustOpen[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs"))
+		must(old.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 1}))
 		mustWrite[narrow](t)(old.Push(ctx, 0, "first", 1))
-		next := mustOpen[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs", once))
+		next := mustOpen[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs"))
 		var large []collections.Entry[int, string, wide]
 		for i := range 300 { // more than maxClaimBatch
 			large = append(large, collections.Entry[int, string, wide]{Key: fmt.Sprint(i), Value: 70_000})
@@ -241,7 +248,7 @@ func TestWorkSkipsUnreadableJobs(t *testing.T) {
 }
 
 // A job that the value's own decoder rejects does not reach the handler as a zero value.
-func TestWorkSkipsUndecodableJobs(t *testing.T) {
+func TestPoolSkipsUndecodableJobs(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		q := mustOpen[*collections.PriorityQueue[int, string, color]](t)(collections.NewPriorityQueue[int, string, color](net.Node(0), "jobs"))

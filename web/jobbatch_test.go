@@ -152,8 +152,8 @@ func TestItemBatch(t *testing.T) {
 		c.want(1, 200, `"extended":[false]`, "POST "+path, fmt.Sprintf(`{"worker":"w","extend":[%q]}`, second.Jobs[0].ID))
 
 		// Each item has its own identity.
-		for i, want := range []string{`"first":6,`, `"first":7,`, `"duplicate":true`} {
-			c.want(0, 200, want, "POST logs/c?step=copy&item="+string(first.Jobs[i%2].Identity), `{"k":"c"}`)
+		if a, b := first.Jobs[0].Identity, first.Jobs[1].Identity; a == "" || b == "" || a == b {
+			c.t.Errorf("the items have the identities %q and %q", a, b)
 		}
 
 		c.trim()

@@ -73,7 +73,7 @@ var ifNextParam = param{"if_next", uint64Param, "Append only if the first item g
 const maxLogPageBytes = 4 << 20
 
 func logRoutes() []*route {
-	appending := slices.Concat([]param{ifNextParam, sequenceParam, previousParam}, itemParams, []param{timeoutParam})
+	appending := slices.Concat([]param{ifNextParam, sourceParam, sequenceParam, previousParam}, itemParams, []param{timeoutParam})
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},

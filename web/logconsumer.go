@@ -72,7 +72,7 @@ type logJob struct {
 	Lease     int64  `json:"lease_ms"`
 	LastError string `json:"last_error,omitempty"`
 	Traceback string `json:"traceback,omitempty"`
-	// Identity distinguishes this item from all others, and is the same in all attempts.
+	// Identity lets a Go program write once for this item; see [collections.ItemIdentity.ExactlyOnce].
 	Identity collections.ItemIdentity `json:"identity,omitempty"`
 	// More reports that a jobBatch could claim further items. Only a take sets it.
 	More bool `json:"more,omitempty"`

@@ -138,7 +138,7 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 		key = c.stepKey
 	} else if c.keyed { // Every server must choose the same key.
 		digest := digestOf(c)
-		sum := sha256.Sum256([]byte(cmp.Or(stableItemKey(c), string(digest[:])+c.idempotencyKey)))
+		sum := sha256.Sum256([]byte(string(digest[:]) + c.idempotencyKey))
 		key = base32.StdEncoding.EncodeToString(sum[:])[:len(key)]
 	}
 	res, err := pushInScope(ctx, c, key)

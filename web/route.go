@@ -107,7 +107,7 @@ type call struct {
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.
 func (c *call) repeatable() bool {
-	return c.route.repeatable || c.params.hasAny(sequenceParam, itemParam, firstOffsetParam, claimParam)
+	return c.route.repeatable || c.params.hasAny(sequenceParam, claimParam)
 }
 
 // waits reports whether the call is a long poll or an event stream.

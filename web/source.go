@@ -13,22 +13,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
-// This file handles the writes that a sequence number, a batch or the item of a worker group identifies, and the sources that record them.
+// This file handles the writes that a sequence number or a step identifies, and the sources that record them.
 
 var (
 	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its writes."}
 	sequenceParam = param{"sequence", uint64Param, "Number of this append. The log accepts each number of a source once, without a time limit. An Idempotency-Key is then ignored."}
 	previousParam = param{"previous", uint64Param, "Number of the source's previous append. If the log does not have it, the response is 409 with sequence_missing."}
 
-	itemParam = param{"item", stringParam, "The identity of an item that a worker group has delivered. The write takes effect once for that item and step, without a time limit. An Idempotency-Key is then ignored."}
 	stepParam = param{"step", stringParam, "Name of this write among the writes for the job, item or batch."}
 
-	firstOffsetParam = param{"first_offset", uint64Param, "Offset of the first item of the batch whose output this write holds. The collection accepts each offset of the source once, without a time limit. If it has accepted only some, the response is 409 with batch_overlap. An Idempotency-Key is ignored."}
+	firstOffsetParam = param{"first_offset", uint64Param, "Offset of the first item of a step's batch."}
 	lastOffsetParam  = param{"last_offset", uint64Param, "Offset of the last item of that batch."}
-	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch. If the offset was accepted for an earlier item, the response is 409 with history_changed."}
+	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch."}
 
 	// itemParams identify a write by the job or the items that have caused it.
-	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam, repeatedParam}
+	itemParams = []param{stepParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam, repeatedParam}
 )
 
 // acceptingItems adds itemParams to the writes among the routes, and returns the routes.
@@ -49,49 +48,17 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 		return nil, nil
 	case q.hasAny(claimParam):
 		return identifyStep(ctx, c)
-	case q.hasAny(firstTimeParam, itemTimeParam, updateParam):
-		return nil, invalidf(claimParam.name, "first_time, item_time and update require the parameter claim")
-	case q.hasAny(firstOffsetParam, lastOffsetParam, lastTimeParam):
-		if q.hasAny(itemParam, stepParam, sequenceParam, previousParam) {
-			return nil, invalidf(firstOffsetParam.name, "the parameters of a batch exclude item, step, sequence and previous")
-		}
-		return identifyBatch(ctx, c)
-	case q.hasAny(itemParam, stepParam):
-		item, step := queryParam(q, itemParam.name, ""), queryParam(q, stepParam.name, "")
-		if !q.hasAny(itemParam) {
-			return nil, invalidf(itemParam.name, "the parameter step requires claim, or the deprecated item")
-		}
-		if item == "" || step == "" || q.hasAny(sourceParam, sequenceParam, previousParam) {
-			return nil, invalidf(itemParam.name, "the parameters item and step require each other, and exclude source, sequence and previous")
-		}
-		return collections.ItemIdentity(item).ExactlyOnce(ctx, step), nil
+	case q.hasAny(stepParam, firstOffsetParam, lastOffsetParam, firstTimeParam, lastTimeParam, itemTimeParam, updateParam):
+		return nil, invalidf(claimParam.name, "step, first_offset, last_offset, first_time, last_time, item_time and update require the parameter claim")
 	case q.hasAny(sequenceParam):
 		source, err := sourceOf(c)
 		previous, sequence := queryParam(q, previousParam.name, uint64(0)), queryParam(q, sequenceParam.name, uint64(0))
 		return collections.WithSequenceAfter(ctx, source, previous, sequence), err
 	case q.hasAny(previousParam), q.hasAny(sourceParam) && slices.Contains(c.route.params, sequenceParam):
 		return nil, invalidf(sequenceParam.name, "source and previous require the parameter sequence")
-	case q.hasAny(sourceParam) && slices.Contains(c.route.params, firstOffsetParam):
-		return nil, invalidf(sourceParam.name, "source requires the parameters first_offset and last_offset")
 	default:
 		return nil, nil
 	}
-}
-
-// identifyBatch is identifyWrite for the output of a batch.
-func identifyBatch(ctx context.Context, c *call) (context.Context, error) {
-	var first, last collections.Item[collections.JSON]
-	var err error
-	first.Offset, last.Offset, err = c.params.batchOffsets()
-	if err == nil && c.params.hasAny(lastTimeParam) {
-		last.Time, err = c.params.time(lastTimeParam)
-	}
-	if err != nil {
-		return nil, err
-	}
-	source, err := sourceOf(c)
-	//lint:ignore SA1019 The parameters first_offset and last_offset are the HTTP form of WithBatch.
-	return collections.WithBatch(ctx, source, []collections.Item[collections.JSON]{first, last}), err
 }
 
 // batchOffsets returns the offsets of a batch, which are required.
@@ -145,15 +112,6 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 		res.value = v
 	}
 	return res, withFormatPending(c.stepAttempt, err)
-}
-
-// stableItemKey returns text that is the same in all requests for one item and step, or "" if the call names no item.
-func stableItemKey(c *call) string {
-	stable, _, _ := strings.Cut(queryParam(c.params, itemParam.name, ""), ".")
-	if stable == "" {
-		return ""
-	}
-	return stable + "." + queryParam(c.params, stepParam.name, "")
 }
 
 // sequenceProblem converts the errors of sequence numbers and steps. It returns nil for other errors.

@@ -8,14 +8,10 @@ import (
 
 func TestWritesForAnItemTakeEffectOnce(t *testing.T) {
 	withCluster(t, []*kind{logKind, mapKind, queueKind}, func(c *cluster) {
-		take := func() (id, query string) {
-			var job logJob
-			_ = json.Unmarshal([]byte(c.want(outsider, 200, `"identity":"`, "POST logs/c/workers/w/take", "").body), &job)
-			return job.ID, "item=" + string(job.Identity) + "&step="
-		}
+		take := func() (claim, query string) { return c.takeClaim("logs/c/workers/w") }
 		c.want(0, 200, "", "POST logs/c/batch", "[1, 2]")
 		c.want(0, 200, "", "POST maps/c/add?key=n", "1")
-		id, first := take()
+		claim, first := take()
 		_, second := take()
 		var keys [2]pushed
 		for attempt, suffix := range []string{"}", `,"duplicate":true}`} {
@@ -25,20 +21,20 @@ func TestWritesForAnItemTakeEffectOnce(t *testing.T) {
 				c.t.Errorf("attempt %d: %s", attempt, r.body)
 			}
 			_ = json.Unmarshal([]byte(c.want(attempt, 200, "", "POST queues/c?"+first+"mail", `"x"`).body), &keys[attempt])
-			c.want(0, 200, "", "POST logs/c/workers/w/jobs/"+id+"/snooze", "")
-			id, first = take()
+			c.want(0, 200, "", "POST "+claim+"/snooze", "")
+			claim, first = take()
 		}
 		if keys[0].Key != keys[1].Key || !keys[1].Duplicate {
 			c.t.Errorf("the pushes returned %+v", keys)
 		}
 
 		etag := c.etag("maps/c?key=n")
-		c.want(1, 412, "", "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", `"other"`)
+		c.want(1, 412, "", "PUT maps/c?key=n&"+first+"stale", "7", "If-Match", `"other"`)
 		c.want(1, 200, `"ok":true`, "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", etag)
 		c.want(1, 200, `"ok":true`, "PUT maps/c?key=n&"+second+"swap", "8")
 		c.want(2, 200, `"duplicate":true`, "PUT maps/c?key=n&"+first+"swap", "7", "If-Match", etag)
 		c.want(2, 200, "8", "GET maps/c?key=n&strong", "")
-		for _, request := range []string{"PUT maps/c?key=n&" + first, "PUT maps/c?key=n&step=a", "PUT maps/c?key=n&item=x&step=a", "POST logs/c?source=s&sequence=1&" + first + "a"} {
+		for _, request := range []string{"PUT maps/c?key=n&" + first, "PUT maps/c?key=n&step=a", "PUT maps/c?key=n&item=x&step=a", "PUT maps/c?key=n&item=x", "POST logs/c?source=s&sequence=1&" + first + "a"} {
 			c.want(outsider, 400, `"effect":"none"`, request, "0")
 		}
 	})
@@ -70,24 +66,18 @@ func TestSourcesOverHTTP(t *testing.T) {
 	})
 }
 
-func TestWritesForABatchTakeEffectOnce(t *testing.T) {
+func TestInvalidWritesForABatchHaveNoEffect(t *testing.T) {
 	withCluster(t, []*kind{logKind, mapKind}, func(c *cluster) {
-		const at = "&last_time=2026-01-02T15:04:05.001+01:00"
 		transfer := `{"add": [{"key": "ann", "value": -2}, {"key": "bob", "value": 2}]}`
 		for path, body := range map[string]string{"POST logs/c/batch": "[1, 2]", "POST maps/c/txn": transfer} {
-			path += "?source=stage&"
-			c.want(outsider, 200, "", path+"first_offset=1&last_offset=5"+at, body, keyed("ignored")...)
-			c.want(1, 200, `"duplicate":true`, path+"first_offset=2&last_offset=3"+at, body)
-			c.want(outsider, 409, `"batch_overlap":true`, path+"first_offset=5&last_offset=6", body)
-			c.want(outsider, 409, `"history_changed":true`, path+"first_offset=5&last_offset=5&last_time=2026-01-03T00:00:00Z", body)
-			c.want(2, 200, "", path+"first_offset=6&last_offset=6", body)
-			for _, invalid := range []string{"", "first_offset=7", "last_offset=7", "first_offset=7&last_offset=7&last_time=now", "first_offset=7&last_offset=7&step=a"} {
-				c.want(0, 400, `"effect":"none"`, path+invalid, body)
+			c.want(outsider, 200, "", path, body)
+			for _, withoutClaim := range []string{"source=stage", "source=stage&first_offset=1&last_offset=5", "first_offset=1&last_offset=5", "last_offset=7&step=a"} {
+				c.want(0, 400, `"effect":"none"`, path+"?"+withoutClaim, body)
 			}
 		}
 		c.want(0, 400, `"field":"add[1]"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "ann", "value": 1}]}`)
 		c.want(0, 400, `"effect":"none"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "bob", "value": "one"}]}`)
-		c.want(0, 200, "-4", "GET maps/c?key=ann&strong", "")
-		c.want(0, 200, `"next":5`, "GET logs/c?strong", "")
+		c.want(0, 200, "-2", "GET maps/c?key=ann&strong", "")
+		c.want(0, 200, `"next":3`, "GET logs/c?strong", "")
 	})
 }

@@ -75,8 +75,8 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 // identifyStep is identifyWrite for a step. It sets c.stepKey and c.stepAttempt, and acquires c.stepSource. The client needs the access
 // with which it could extend the lease.
 func identifyStep(ctx context.Context, c *call) (context.Context, error) {
-	if !c.params.hasAny(stepParam) || c.params.hasAny(itemParam, sourceParam, sequenceParam, previousParam) {
-		return nil, invalidf(claimParam.name, "the parameter claim requires step, and excludes item, source, sequence and previous")
+	if !c.params.hasAny(stepParam) || c.params.hasAny(sourceParam, sequenceParam, previousParam) {
+		return nil, invalidf(claimParam.name, "the parameter claim requires step, and excludes source, sequence and previous")
 	}
 	route, pathParams, err := c.findRoute(http.MethodPost, "api/"+queryParam(c.params, claimParam.name, "")+"/extend", nil)
 	if err != nil || pathParams["id"] == "" || route.kind != queueKind && route.kind != logKind {

@@ -288,7 +288,7 @@ func (t *Types) Equals(typ, data, encoded string) bool {
 		b, errB := t.Reencode(typ, encoded) // in a repeated check, it is a stored value
 		return errA == nil && errB == nil && a == b
 	case typ == jsonvalue.Type:
-		return jsonvalue.Equal(data, encoded) // earlier releases do not write the canonical form
+		return jsonvalue.Equal(data, encoded) // stored JSON need not be in the canonical form
 	case c == nil || typ == c.Row.Value:
 		return data == encoded
 	}

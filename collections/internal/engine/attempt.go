@@ -176,7 +176,7 @@ func (s *step) writeID(ctx context.Context) (*WriteID, error) {
 		return nil, err
 	}
 	call := &stepCall{attempt: a, name: s.name, batch: mark.Unit.First < mark.Unit.Last}
-	return &WriteID{Mode: replica.BySource, Name: consumer, step: mark, call: call, Input: Input{Source: a.Source, History: mark.History}}, nil
+	return &WriteID{Mode: replica.BySource, Name: consumer, step: mark, call: call, input: Input{Source: a.Source, History: mark.History}}, nil
 }
 
 // StableText implements writeid.Stable.

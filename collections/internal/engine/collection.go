@@ -171,7 +171,7 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 		applied = (*before)(cmd.Do)
 	}
 	if err == nil {
-		res, version, err = executeChecked(ctx, c, cmd)
+		res, version, err = executeTracked(ctx, c, cmd)
 	} else {
 		res = new(exchange.Reply)
 	}

@@ -34,13 +34,12 @@ type WriteID struct {
 	Mode     replica.IdentityMode
 	Name     string
 	Sequence uint64
-	// after, Item, batch, step, call and Input are the fields of replica.Identity.
+	// after, Item, step, call and input are the fields of replica.Identity.
 	after uint64
 	Item  *replica.ItemMark
-	batch *replica.BatchMark
 	step  *replica.StepMark
 	call  *stepCall
-	Input Input
+	input Input
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
@@ -62,7 +61,7 @@ func WithWriteID(ctx context.Context, mode replica.IdentityMode, name string, af
 func HasWriteID(ctx context.Context) bool { return ctx.Value(WriteIDKey{}) != nil }
 
 // WriteIDFunc determines the identity of a write when the write starts.
-type WriteIDFunc func(context.Context) (*WriteID, error)
+type WriteIDFunc func() (*WriteID, error)
 
 // WriteID is like [WriteIDOf], but the writes within a transaction have no identity, because its commit has one.
 func (c *Collection) WriteID(ctx context.Context) (*WriteID, error) {
@@ -78,7 +77,7 @@ func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 	case *WriteID:
 		id, err = v, v.checkName()
 	case WriteIDFunc:
-		id, err = v(ctx)
+		id, err = v()
 	case *writeid.Slot:
 		return &WriteID{Mode: replica.BySlot, Name: v.Name, Sequence: v.Sequence, fingerprint: &v.Digest}, nil
 	case *step:
@@ -120,18 +119,14 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 		}
 		o := &replica.Identity{
 			Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.call.name, part), Tentative: id.tentative, Name: id.Name, Step: id.step, Call: id.call,
-			Input: &id.Input, Digest: request.StepShape(),
+			Input: &id.input, Digest: request.StepShape(),
 		}
 		if id.call.attempt.Strict {
 			o.SetStrict()
 		}
 		return o
 	}
-	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
-	o.Input = &id.Input
-	if id.Input.Uses != nil && part == 0 {
-		id.Input.digest, id.Input.conditional = looseDigest(request), len(request.If) > 0
-	}
+	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative}
 	switch {
 	case id.Mode == replica.BySource && part == 0:
 		o.Name, o.After, o.Item = id.Name, id.after, id.Item
@@ -197,11 +192,8 @@ func (c *Collection) Recorded(ctx context.Context, o *replica.Identity, consiste
 	if err := done(x.Result, true, nil); err != nil {
 		return nil, err
 	}
-	_, err = reserveBatch(ctx, c, o)
-	if err == nil {
-		err = checkAccepted(ctx, c, o, x.Result, 0)
-	}
-	return x.Result, err
+	monitorStage(ctx, c, o, true)
+	return x.Result, nil
 }
 
 // RecordedOr handles a write that failed with cause before it was sent. An earlier attempt may have caused the failure by
@@ -249,7 +241,7 @@ func (c *Collection) modifyRowIdentified(ctx context.Context, key replica.Text, 
 	}
 }
 
-// IdentifiesItem reports whether ctx is the result of ExactlyOnce or WithBatch.
+// IdentifiesItem reports whether ctx is the result of ItemIdentity.ExactlyOnce.
 func IdentifiesItem(ctx context.Context) bool {
 	_, ok := ctx.Value(WriteIDKey{}).(WriteIDFunc)
 	return ok

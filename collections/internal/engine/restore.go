@@ -18,11 +18,6 @@ type Input struct {
 	Source *Collection
 	// History is the replica.History.Number of the delivery, or zero if it is unknown.
 	History uint64
-
-	// Uses is set for a write with LogJob.ExactlyOnce, which has its own Input. digest and conditional then describe its request.
-	Uses        *StepUses
-	digest      uint64
-	conditional bool
 }
 
 // confirmation states that a source was still in a history after a restore of the target.
@@ -73,7 +68,7 @@ func (d *LossDetector) CheckInput(ctx context.Context, p remote.RestorePoint, o 
 
 // currentHistory reads the history of the source linearizably.
 func (in *Input) currentHistory(ctx context.Context) (uint64, error) {
-	if in.Source.Kind == KindLog { // members of earlier releases also serve this exchange
+	if in.Source.Kind == KindLog {
 		x := &exchange.LogTrimPoint{Locate: logread.Locate{Position: logread.Position{Kind: logread.KindNext}}}
 		err := in.Source.Backend.Perform(ctx, x, exchange.CallRead)
 		return x.History, err

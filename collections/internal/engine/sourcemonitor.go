@@ -7,10 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/exchange"
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -21,7 +19,7 @@ const (
 	maxMonitoredSources = 4096
 	// maxDuplicateNotes limits the notes of a node.
 	maxDuplicateNotes = 16
-	// duplicateReportInterval is the lifetime of a note, and the minimum time between equal warnings for a source.
+	// duplicateReportInterval is the lifetime of a note, and the minimum time between the warnings for a source.
 	duplicateReportInterval = 10 * time.Minute
 )
 
@@ -33,16 +31,18 @@ type sourceMonitor struct {
 	changedSteps, repeatedSteps stepCounter
 }
 
-// monitoredSource is what a node knows about a source from its own writes.
-type monitoredSource struct {
-	// log, reader and version describe the latest write for a batch that was applied.
-	log     string
-	reader  replica.CursorRef
-	version groups.Index
+// sourceKey identifies a source in a collection.
+type sourceKey struct {
+	target id.ID
+	name   string
+}
 
-	note     string
-	notedAt  time.Time
-	warnedAt map[string]time.Time // by message
+// monitoredSource is what a node knows about the source of a cursor from its own writes.
+type monitoredSource struct {
+	// reader has made the latest step that was applied.
+	reader            replica.CursorRef
+	note              string
+	notedAt, warnedAt time.Time
 }
 
 // monitorOf returns the monitor of a handle's node.
@@ -60,48 +60,39 @@ func (m *sourceMonitor) sourceLocked(c *Collection, name string) *monitoredSourc
 		if m.sources == nil || len(m.sources) == maxMonitoredSources {
 			m.sources = make(map[sourceKey]*monitoredSource)
 		}
-		m.sources[key] = &monitoredSource{warnedAt: make(map[string]time.Time)}
+		m.sources[key] = new(monitoredSource)
 	}
 	return m.sources[key]
 }
 
-// warn logs a warning about a source of c, unless it has done so recently.
-func (m *sourceMonitor) warn(c *Collection, source, message string, args ...any) {
-	m.mu.Lock()
-	s := m.sourceLocked(c, source)
-	due := time.Since(s.warnedAt[message]) >= duplicateReportInterval
-	if due {
-		s.warnedAt[message] = time.Now()
+// monitorStage must be called when c has applied a command with o, or has recognized it as a duplicate. It reports a reader of
+// Cursor.Run whose steps have all been duplicates, because that reader may be meant to rebuild c.
+func monitorStage(ctx context.Context, c *Collection, o *replica.Identity, duplicate bool) {
+	a, inHandler := ctx.Value(attemptKey{}).(*Attempt)
+	if o.Step == nil || !inHandler || !a.Delivery.IsBatch() {
+		return
 	}
-	m.mu.Unlock()
-	if due {
-		c.NewLogger().With("source", source).Warn(message, args...)
+	if monitorOf(c).recordStep(c, o.Name, a, duplicate) {
+		c.NewLogger().Warn("all writes of a stage have been duplicates, which is expected after a crash or a Seek; "+
+			"to rebuild the target, delete the source in it", "source", o.Name, "log", a.Source.Name, "cursor", a.Delivery.Cursor.Name)
 	}
 }
 
-const warnOnlyDuplicates = "all writes of a stage have been duplicates, which is expected after a crash or a Seek; " +
-	"to rebuild the target, delete the source in it, and give each stage its own source"
-
-// acceptBatchWrite is checkAccepted for a write of the reader that w belongs to.
-func (m *sourceMonitor) acceptBatchWrite(c *Collection, source string, w *BatchWrites, res *exchange.Reply, version groups.Index) (err error) {
-	log, warning := w.Input.Source.Name, ""
+// recordStep updates the note of a source for a step of a batch, and reports whether a warning is due.
+func (m *sourceMonitor) recordStep(c *Collection, source string, a *Attempt, duplicate bool) (warn bool) {
 	m.mu.Lock()
-	switch s := m.sourceLocked(c, source); {
-	case !res.Replayed:
-		s.log, s.reader, s.version, s.note = log, w.Reader, version, ""
-	case s.log != "" && s.log != log && uint64(s.version) == res.FirstVersion: // the version proves that the source was not deleted since
-		err = fault.Rejected(fmt.Errorf("the source %q of %q has the offsets of the log %q; use another source name for the log %q", source, c.Name, s.log, log))
-	case s.reader != w.Reader:
-		s.note = fmt.Sprintf("all writes of the cursor %q of the log %q to %q have been duplicates of the source %q", w.Reader.Name, log, c.Name, source)
-		s.notedAt, warning = time.Now(), warnOnlyDuplicates
-	case res.Problem == replica.Duplicate:
-		warning = warnZeroOutcome
+	defer m.mu.Unlock()
+	switch s, reader := m.sourceLocked(c, source), a.Delivery.Cursor; {
+	case !duplicate:
+		s.reader, s.note = reader, ""
+	case s.reader != reader:
+		s.note = fmt.Sprintf("all writes of the cursor %q of the log %q to %q have been duplicates of the source %q", reader.Name, a.Source.Name, c.Name, source)
+		s.notedAt = time.Now()
+		if time.Since(s.warnedAt) >= duplicateReportInterval {
+			s.warnedAt, warn = s.notedAt, true
+		}
 	}
-	m.mu.Unlock()
-	if warning != "" {
-		m.warn(c, source, warning, "log", log, "cursor", w.Reader.Name)
-	}
-	return err
+	return warn
 }
 
 // Describe implements node.Service.

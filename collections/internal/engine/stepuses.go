@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -20,13 +21,8 @@ import (
 type StepUses struct {
 	mu     sync.Mutex
 	byName map[string]*stepUse
-	// itemWrites holds the first accepted write of each ExactlyOnce step between Begin and End. conditionHeld is set once a
-	// conditional write with ExactlyOnce was applied.
-	itemWrites    map[sourceKey]*Input
-	conditionHeld bool
-	begun, ended  bool
-	// declined holds the ExactlyOnce steps whose condition has not held.
-	declined map[sourceKey]declinedWrite
+	// ended is set once the handler has returned.
+	ended bool
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
 	// err is the error of a reuse.
@@ -66,6 +62,26 @@ func (u *stepUse) admits(call *stepCall, target id.ID) bool {
 	equal := u.target == target && u.call.digest == call.digest
 	mayRepeat := !call.opaque && !call.batch && !call.attempt.Strict
 	return u.call == call || (u.idle() && !u.unknown) || (equal && (u.idle() || mayRepeat))
+}
+
+// executeTracked executes a command. For a step, it also records the use and reports a duplicate.
+func executeTracked(ctx context.Context, c *Collection, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if cmd.Identity == nil || cmd.Identity.Call == nil {
+		return c.Backend.Execute(ctx, cmd)
+	}
+	done, err := useStep(c, cmd.Identity)
+	if err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	res, version, err := c.Backend.Execute(ctx, cmd)
+	decided := err == nil && (res.Replayed || cmd.IsFinal(&res.Result))
+	if err := done(res, decided, err); err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	if decided {
+		monitorStage(ctx, c, cmd.Identity, res.Replayed)
+	}
+	return res, version, nil
 }
 
 // useStep must be called before a command with o is sent to c. It fails if another write has the same step. Otherwise the caller
@@ -126,21 +142,12 @@ func (s *StepUses) reserve(call *stepCall, target id.ID) (u *stepUse, firstRepet
 	return u, firstRepetition, nil
 }
 
-const reuseAdvice = "keep that name for the first write, and give each further write its own"
-
 func (call *stepCall) reuseError() error {
-	advice := reuseAdvice
+	advice := "keep that name for the first write, and give each further write its own"
 	if call.batch {
 		advice = "its first write counts for the whole batch, so a corrected handler must write the rest of this batch with other names"
 	}
 	return sentinel.Invalid(fmt.Errorf("collections: %w: %q; %s", fault.ErrStepReused, call.name, advice))
-}
-
-// Begin must be called before the handler of a worker starts. Outside of a handler, a second write with ExactlyOnce is a duplicate.
-func (s *StepUses) Begin() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.begun = true
 }
 
 // End must be called when the handler has returned. Later steps fail. It returns the result of Err.

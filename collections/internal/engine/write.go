@@ -145,7 +145,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 	}
 	cmd.Identity = id.Identity(&cmd, 0)
 	cmd.Identity.SetStepMethod(method)
-	if cmd.Identity != nil && cmd.Identity.Item == nil && cmd.Identity.Batch == nil { // such a failure must not be recorded
+	if cmd.Identity != nil && cmd.Identity.Item == nil { // such a failure must not be recorded
 		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
 		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
 	}

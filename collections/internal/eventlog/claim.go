@@ -153,10 +153,9 @@ func (w *workers) forget() {
 
 // claimCommand returns a command that claims up to one item per lease.
 func (w *workers) claimCommand(worker string, ahead replica.Lookahead, leases []time.Duration) replica.Command {
-	l := w.log
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, MaxAttempts: l.claimer.MaxAttempts, Fresh: w.fresh}
+	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, Fresh: w.fresh}
 	w.fresh = false
 	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, worker, &req))
 }

@@ -110,13 +110,9 @@ type cursorReader struct {
 	deadline atomic.Int64
 	// renewed receives a value after deadline has increased.
 	renewed chan struct{}
-	// pinned and writes are used only by Cursor.Run. pinned is from the grant.
+	// pinned is from the grant. Only Cursor.Run uses it.
 	pinned replica.PinnedBatches
-	writes engine.BatchWrites
 }
-
-// TrackWrites implements Reader.
-func (r *cursorReader) TrackWrites(ctx context.Context) context.Context { return r.writes.Track(ctx) }
 
 // readFunc reads the items of a scan for the active reader. ctx is canceled when the reader stops.
 type readFunc func(ctx context.Context, r *cursorReader, s *logread.Scan) error
@@ -150,7 +146,6 @@ func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
 	switch {
 	case err == nil:
 		r.ref, r.pinned = g.ref, g.pinned
-		r.writes.Reader, r.writes.Input = g.ref, engine.Input{Source: l.coll, History: g.ref.History}
 		err = runReader(ctx, r, g, read)
 	case maybeGranted:
 		r.release(ctx)
@@ -252,8 +247,7 @@ func (r *cursorReader) release(ctx context.Context) {
 }
 
 // Commit implements Cursor.Commit. reader has delivered the item, or nil.
-func (c *cursor) Commit(ctx context.Context, reader Reader, offset uint64) error {
-	r, _ := reader.(*cursorReader)
+func (c *cursor) Commit(ctx context.Context, r Reader, offset uint64) error {
 	if r == nil || r.cursor.name != c.name || r.cursor.log != c.log {
 		r = c.latest.Load()
 	}

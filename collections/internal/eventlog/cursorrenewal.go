@@ -111,7 +111,7 @@ func (c *cursorRenewals) renew(ctx context.Context, due *cursorReader) {
 }
 
 // renewReaders renews the leases of readers, which may belong to other handles of the log. It returns the number of renewals that
-// the result confirms. A member of an earlier release confirms none.
+// the result confirms.
 func (l *Log) renewReaders(ctx context.Context, readers []*cursorReader) (confirmed int) {
 	renewals, sentAt := make([]replica.Renewal, len(readers)), make([]time.Duration, len(readers))
 	for i, r := range readers {

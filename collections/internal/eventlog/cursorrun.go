@@ -155,12 +155,11 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) e
 		}
 		leased, stop := r.whileLeased(ctx)
 		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit), Strict: s.log.coll.StrictSteps}
-		split, err := s.callHandler(a.Context(r.writes.Begin(leased)), batch)
+		split, err := s.callHandler(a.Context(leased), batch)
 		interrupted := leased.Err() != nil
 		stop()
-		secondWrite := cmp.Or(r.writes.End(), a.Steps.End())
-		if secondWrite != nil {
-			return secondWrite
+		if reused := a.Steps.End(); reused != nil {
+			return reused
 		}
 		switch needsSplit := fault.NeedsSplit(err); {
 		case needsSplit && a.Steps.MayHaveOutcome(), split > 0 && r.pinned.Contains(first.Offset):

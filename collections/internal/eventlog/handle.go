@@ -70,7 +70,4 @@ type Workers interface {
 }
 
 // Reader is the reader of a cursor, as the items that it has delivered refer to it.
-type Reader interface {
-	// TrackWrites returns a context whose writes for a batch count toward the current call of the reader's handler.
-	TrackWrites(context.Context) context.Context
-}
+type Reader = *cursorReader

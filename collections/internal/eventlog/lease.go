@@ -81,7 +81,7 @@ type stopsKeysWrite struct {
 }
 
 // addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
-// has it. A rejection is only logged, because the workers of earlier releases ran on such a group.
+// has it. A rejection is only logged, so that the workers of an existing group keep running.
 func (w *workers) addStopsKeys(ctx context.Context) error {
 	l := w.log
 	if !w.options.StopsKeys {

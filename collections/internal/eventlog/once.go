@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
-	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
@@ -23,8 +21,6 @@ type claimedItem struct {
 	log, group string
 	offset     uint64
 	mark       replica.ItemMark
-	// input is zero for an item that was decoded from its identity.
-	input engine.Input
 }
 
 // Fields implements [wirefmt.Message]. It covers what all deliveries of the item share.
@@ -46,49 +42,26 @@ func decodeText(text string, m wirefmt.Message) bool {
 	return err == nil && wirefmt.Decode(encoded, m) == nil
 }
 
-// withItem returns a context whose write calls identify to learn its identity.
-func withItem(ctx context.Context, step string, identify func(context.Context) (*claimedItem, error)) context.Context {
-	return context.WithValue(ctx, engine.WriteIDKey{}, engine.WriteIDFunc(func(ctx context.Context) (*engine.WriteID, error) {
+// WithIdentity returns a context whose write takes effect once for a step and for the result of claimedItem.identity.
+func WithIdentity(ctx context.Context, step, identity string) context.Context {
+	return context.WithValue(ctx, engine.WriteIDKey{}, engine.WriteIDFunc(func() (*engine.WriteID, error) {
 		if err := engine.CheckStepName(step); err != nil {
 			return nil, err
 		}
-		item, err := identify(ctx)
-		if err != nil {
-			return nil, err
-		}
-		name := engine.SourceEscaper.Replace(item.log) + "/" + engine.SourceEscaper.Replace(item.group) + "/" + step
-		if len(name) > replica.MaxSourceName-engine.MaxStepSuffix {
-			return nil, fault.Rejected(errors.New("the name of the log is too long for a source"))
-		}
-		return &engine.WriteID{Mode: replica.BySource, Name: name, Sequence: item.offset, Item: &item.mark, Input: item.input}, nil
-	}))
-}
-
-// WithJob is withItem for a job from workers.Take, whose item has the given time.
-func WithJob(ctx context.Context, step string, j jobqueue.Job, itemTime time.Time) context.Context {
-	return withItem(ctx, step, func(ctx context.Context) (*claimedItem, error) {
-		log, claim := j.Collection(), j.Claim()
-		item, err := identifyItem(ctx, log, replica.JobRef{Key: claim.Row.Key, Token: claim.Token}, claim.History, itemTime.UnixNano())
-		if err == nil {
-			item.input.Uses = &j.Attempt().Steps
-		}
-		return item, err
-	})
-}
-
-// WithIdentity is withItem for the result of claimedItem.identity.
-func WithIdentity(ctx context.Context, step, identity string) context.Context {
-	return withItem(ctx, step, func(context.Context) (*claimedItem, error) {
 		if identity == "" {
-			return nil, fmt.Errorf("collections: %w: the item has no identity, because the log's member was unavailable or runs an earlier release", groups.ErrNotApplied)
+			return nil, fmt.Errorf("collections: %w: the item has no identity, because the log's member was unavailable", groups.ErrNotApplied)
 		}
 		item := new(claimedItem)
 		stable, mark, _ := strings.Cut(identity, ".")
 		if !decodeText(stable, item) || !decodeText(mark, &item.mark) {
 			return nil, fault.Rejected(errors.New("the identity of the item is malformed"))
 		}
-		return item, nil
-	})
+		name := engine.SourceEscaper.Replace(item.log) + "/" + engine.SourceEscaper.Replace(item.group) + "/" + step
+		if len(name) > replica.MaxSourceName-engine.MaxStepSuffix {
+			return nil, fault.Rejected(errors.New("the name of the log is too long for a source"))
+		}
+		return &engine.WriteID{Mode: replica.BySource, Name: name, Sequence: item.offset, Item: &item.mark}, nil
+	}))
 }
 
 // identifyItem identifies an item that was claimed in a history of a log.
@@ -103,5 +76,5 @@ func identifyItem(ctx context.Context, log *engine.Collection, claim replica.Job
 		return nil, fault.NotApplied(fmt.Errorf("%w: the log has changed its history since the item was claimed", fault.ErrLost))
 	}
 	x.Mark.Time = itemTime
-	return &claimedItem{log.Name, group, offset, x.Mark, engine.Input{Source: log, History: history}}, nil
+	return &claimedItem{log.Name, group, offset, x.Mark}, nil
 }

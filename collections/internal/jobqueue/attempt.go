@@ -18,14 +18,10 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 )
-
-// unmanagedBackoff is the backoff with which PriorityQueue.Work retries the jobs of a queue that is not managed.
-var unmanagedBackoff = backoff.Policy{Initial: time.Second, Max: 5 * time.Minute, Factor: 2}
 
 // attempt is the outcome of one call of a job's handler.
 type attempt struct {
@@ -58,7 +54,6 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 	if keeper := startLeaseKeeper(j, cancel); keeper == nil {
 		a.err = fault.ErrLost
 	} else {
-		j.attempt.Steps.Begin()
 		err := callHandler(j.attempt.Context(handlerCtx), handler)
 		reused := j.attempt.Steps.End()
 		a.err = withReuse(a.snoozeForFormat(err), reused)
@@ -169,7 +164,7 @@ func (a *attempt) report() {
 	}
 }
 
-// settle calls send, which settles the job. While a managed queue is unavailable, settle repeats the call until the
+// settle calls send, which settles the job. While the queue is unavailable, settle repeats the call until the
 // lease expires or the worker is told to stop, so that a short outage does not cause the job to run again.
 func (a *attempt) settle(send func(context.Context) error) error {
 	c := a.job.claimer.Collection
@@ -180,7 +175,7 @@ func (a *attempt) settle(send func(context.Context) error) error {
 		}
 		maybeApplied = maybeApplied || errors.Is(err, groups.ErrOutcomeUnknown)
 		unavailable := fault.IsTransient(err) || errors.Is(err, context.DeadlineExceeded)
-		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.Local.HasFormat(replica.FormatManaged) || !c.Backend.Sleep(a.workerCtx, engine.OfflineRetryDelay) {
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.Backend.Sleep(a.workerCtx, engine.OfflineRetryDelay) {
 			return err
 		}
 	}
@@ -188,24 +183,17 @@ func (a *attempt) settle(send func(context.Context) error) error {
 
 func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err) }
 
-// reportFailure records a failed attempt. A queue that is not managed becomes managed only for a permanent error.
+// reportFailure records a failed attempt.
 func (a *attempt) reportFailure() error {
-	j := a.job
-	if j.claimer.Collection.Local.HasFormat(replica.FormatManaged) || isPermanent(a.err) {
-		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
-			x := &exchange.ReadRow{Key: j.claim.Row.Key, Stale: true}
-			if err == nil {
-				ctx, cancel := context.WithTimeout(a.ctx, engine.SettleTimeout)
-				defer cancel()
-				_ = j.claimer.Collection.Backend.Perform(ctx, x, exchange.CallRead) // only for the warning
-			}
-			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.Row.Job.State == replica.JobFailed)
-			return err
-		}
+	err := a.settle(a.fail)
+	x := &exchange.ReadRow{Key: a.job.claim.Row.Key, Stale: true}
+	if err == nil {
+		ctx, cancel := context.WithTimeout(a.ctx, engine.SettleTimeout)
+		defer cancel()
+		_ = a.job.claimer.Collection.Backend.Perform(ctx, x, exchange.CallRead) // only for the warning
 	}
-	delay := unmanagedBackoff.Delay(j.claim.Attempt, 0)
-	a.logger().Warn("a job failed", "err", a.err, "retry", delay)
-	return j.Return(a.ctx, delay)
+	a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.Row.Job.State == replica.JobFailed)
+	return err
 }
 
 func (a *attempt) logger() *slog.Logger {

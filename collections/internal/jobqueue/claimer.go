@@ -22,12 +22,10 @@ import (
 type Claimer struct {
 	jobWriter
 	source claimSource
-	// MaxAttempts is the value of MaxAttempts. Zero means no limit.
-	MaxAttempts uint64
-	worker      string // name of the node
-	Logger      *slog.Logger
-	Clock       *monotime.Clock // measures leases on this node
-	warned      sync.Once       // see warnUnreadable
+	worker string // name of the node
+	Logger *slog.Logger
+	Clock  *monotime.Clock // measures leases on this node
+	warned sync.Once       // see warnUnreadable
 
 	calls *claiming.Queue[ClaimResponse]
 	Held  claiming.Held
@@ -53,7 +51,7 @@ type Claimer struct {
 
 func newClaimer(c *engine.Collection, o *engine.Config) *Claimer {
 	cl := &Claimer{
-		jobWriter: jobWriter{c}, MaxAttempts: o.MaxAttempts, worker: c.Local.NodeName(), Clock: monotime.New(0),
+		jobWriter: jobWriter{c}, worker: c.Local.NodeName(), Clock: monotime.New(0),
 		handlers: make(map[*ClaimedJob]func()),
 		Logger:   c.NewLogger(),
 	}
@@ -136,7 +134,7 @@ func (c *Claimer) expectJobs(n int) {
 // claimBatch tries to claim a job for each call. It returns the calls that have received neither a job nor an error.
 func (c *Claimer) claimBatch(calls []*claiming.Call[ClaimResponse]) (remaining []*claiming.Call[ClaimResponse]) {
 	responses, err := c.source.execute(len(calls), func(i int) replica.Command {
-		return c.Collection.Command(replica.ClaimOp(c.worker, calls[i].Lease, c.MaxAttempts))
+		return c.Collection.Command(replica.ClaimOp(c.worker, calls[i].Lease, 0))
 	})
 	switch {
 	case err == nil:

@@ -121,7 +121,7 @@ func (c *clientClaims) claimFor(ctx context.Context, lease time.Duration, identi
 
 // claimCommand returns the command that claims a job. identity may be nil.
 func (c *clientClaims) claimCommand(ctx context.Context, lease time.Duration, identity *replica.Identity) replica.Command {
-	cmd := c.client.Command(replica.ClaimOp(clientopt.Worker(ctx, c.worker), lease, c.MaxAttempts))
+	cmd := c.client.Command(replica.ClaimOp(clientopt.Worker(ctx, c.worker), lease, 0))
 	cmd.Identity = identity
 	return cmd
 }

@@ -23,7 +23,6 @@ type Queue interface {
 	Take(ctx context.Context, lease time.Duration) (Job, error)
 	Enqueue(context.Context, []Request) (engine.Outcome, error)
 	RunPool(context.Context, Pool, TakeFunc) error
-	Work(ctx context.Context, lease time.Duration, take TakeFunc) error
 	RunPeriodic(ctx context.Context, p schedule.Periodic, build func(tick time.Time) []Request) error
 	SetPolicy(context.Context, collectionadmin.JobPolicy) (groups.Index, error)
 	ApplyToFailed(context.Context, replica.Action) (engine.Outcome, error)

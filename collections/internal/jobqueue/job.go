@@ -146,11 +146,7 @@ func (j *ClaimedJob) remaining() (time.Duration, <-chan struct{}) {
 
 // Done implements Job.
 func (j *ClaimedJob) Done(ctx context.Context) error {
-	err := j.settle(ctx, j.completeOp())
-	if err == nil {
-		j.attempt.Steps.RecordDeclined(ctx)
-	}
-	return err
+	return j.settle(ctx, j.completeOp())
 }
 
 // Return implements Job.

@@ -97,27 +97,6 @@ func drainError(ctx context.Context) error {
 	return fault.NotApplied(groups.ErrClosed)
 }
 
-// Work implements Queue.
-func (c *Claimer) Work(ctx context.Context, lease time.Duration, take TakeFunc) error {
-	claimCtx, stopClaiming := context.WithCancelCause(ctx)
-	defer stopClaiming(nil)
-	handlerCtx, stopHandler := context.WithCancelCause(node.WithWork(ctx))
-	defer stopHandler(nil)
-	finish, ok := c.Collection.Local.Node.StartWork(func() { stopClaiming(groups.ErrClosed) }, func() { stopHandler(fault.ErrLost) })
-	if !ok {
-		return fault.NotApplied(cmp.Or(context.Cause(ctx), groups.ErrClosed))
-	}
-	defer finish()
-	for {
-		j, handler, err := take(claimCtx, lease)
-		if err != nil {
-			return err
-		}
-		report := j.RunHandler(handlerCtx, 0, handler)
-		report()
-	}
-}
-
 // runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is
 // in flight, so a worker needs one round trip per job.
 func (c *Claimer) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take TakeFunc) error {

@@ -43,10 +43,6 @@ func (t txnJobs) Take(context.Context, time.Duration) (Job, error) {
 	return nil, t.Collection.Reject(errClaimInTxn)
 }
 
-func (t txnJobs) Work(context.Context, time.Duration, TakeFunc) error {
-	return t.Collection.Reject(errClaimInTxn)
-}
-
 func (t txnJobs) RunPool(ctx context.Context, pool Pool, _ TakeFunc) error {
 	if _, err := pool.resolve(); err != nil {
 		return err

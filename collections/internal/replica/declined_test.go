@@ -46,3 +46,20 @@ func TestDeclineCommandsLimitFinishedRanges(t *testing.T) {
 		}
 	}
 }
+
+// DeclineCommands returns the commands that make a target reject the write with o, whose item must be finished. The first creates the
+// companion, the second adds the offset, and the third removes its time by reporting the offset as finished. The third has
+// contradictory checks, so it is not recorded itself. The time differs from the item's time, so the item is never mistaken for a duplicate.
+func DeclineCommands(o *Identity) []Command {
+	finished := []Range{{o.Sequence, o.Sequence}}
+	for _, r := range o.Item.Finished { // limits the gaps; sourceInfo.latest does not cover later items yet
+		if r.First < o.Sequence && len(finished) < MaxFinished {
+			finished = append(finished, Range{r.First, min(r.Last, o.Sequence)})
+		}
+	}
+	command := func(sequence uint64, finished []Range, checks ...Check) Command {
+		mark := &ItemMark{History: ^o.Item.History, Time: o.Item.Time + 1, Finished: finished}
+		return Command{If: checks, Identity: &Identity{Mode: BySource, Name: o.Name, Sequence: sequence, Item: mark}}
+	}
+	return []Command{command(companionSequence, nil), command(o.Sequence, nil), command(0, finished, Check{}, Check{Value: new(Text)})}
+}

@@ -40,11 +40,6 @@ func (h *queue) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue.T
 	return h.Queue.RunPool(tracing.WithoutSpan(ctx), pool, take)
 }
 
-// Work removes the span from ctx, like RunPool.
-func (h *queue) Work(ctx context.Context, lease time.Duration, take jobqueue.TakeFunc) error {
-	return h.Queue.Work(tracing.WithoutSpan(ctx), lease, take)
-}
-
 // RunPeriodic removes the span from ctx, because it would otherwise be stored with the job of each tick.
 func (h *queue) RunPeriodic(ctx context.Context, p schedule.Periodic, build func(time.Time) []jobqueue.Request) error {
 	return h.Queue.RunPeriodic(tracing.WithoutSpan(ctx), p, build)

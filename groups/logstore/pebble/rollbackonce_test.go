@@ -14,22 +14,20 @@ import (
 	"github.com/mosaik-go/mosaik/jobs"
 )
 
-// consumeOnce runs a consumer that calls write with the identity of each job or item.
+// consumeOnce runs a consumer that calls write with a step for each job or item.
 func consumeOnce(ctx context.Context, how string, l *collections.LogClient[int], q *jobs.Queue[int], write func(context.Context, int) error) {
 	switch how {
-	case "Step":
+	case "queue":
 		q.Run(ctx, jobs.Pool{}, func(ctx context.Context, j *jobs.Job[int]) error {
 			return write(collections.Step(ctx, "add"), j.Value())
 		})
-	case "ExactlyOnce":
+	case "workers":
 		l.Workers("g").RunPool(ctx, collections.Pool{}, func(ctx context.Context, j *collections.LogJob[int]) error {
-			//lint:ignore SA1019 ExactlyOnce must keep its guarantee.
-			return write(j.ExactlyOnce(ctx, "add"), j.Item().Value)
+			return write(collections.Step(ctx, "add"), j.Item().Value)
 		})
 	default:
 		l.Cursor("c").Run(ctx, func(ctx context.Context, batch []collections.Item[int]) error {
-			//lint:ignore SA1019 WithBatch must keep its guarantee.
-			return write(collections.WithBatch(ctx, "add", batch), batch[0].Value)
+			return write(collections.Step(ctx, "add"), batch[0].Value)
 		}, collections.BatchSize(1))
 	}
 }
@@ -38,7 +36,7 @@ func consumeOnce(ctx context.Context, how string, l *collections.LogClient[int],
 func TestRestoreRejectsWriteForLostInput(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
-	for _, how := range []string{"Step", "ExactlyOnce", "WithBatch"} {
+	for _, how := range []string{"queue", "workers", "cursor"} {
 		for _, handle := range []string{"client", "replica"} {
 			t.Run(how+" "+handle, func(t *testing.T) {
 				runDisaster(t, func(d *disaster, program *mosaik.Network) { d.writeAcrossRestore(program, how, handle) })

@@ -443,8 +443,7 @@ var advice = map[status.Code]Advice{
 		Action: "The node's log names the jobs. Make the handler return when its context is done, and restart the program to release them.",
 	},
 	status.CodeOnlyDuplicates: {
-		Action: "This is expected after a crash or a seek. To rebuild the target, delete the source in it and seek again. " +
-			"If two stages share the source, give each its own name.",
+		Action: "This is expected after a crash or a seek. To rebuild the target, delete the source in it and seek again.",
 	},
 	status.CodeDeadLettersDropped: {
 		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,

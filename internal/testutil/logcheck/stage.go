@@ -14,7 +14,7 @@ const stageName = "stage"
 var errStageCrash = errors.New("the stage has crashed before its commit")
 
 // runStage appends one entry for each entry with HasOutput, to the same log. Each call has another batch size, and often ends
-// between a write and its commit, so that the next reader has overlapping batches.
+// between a write and its commit, so that the next reader must repeat the batch.
 func (w *Workload) runStage(ctx context.Context) {
 	err := w.Log.Cursor(stageName).Run(ctx, func(ctx context.Context, batch []collections.Item[Entry]) error {
 		var output []Entry
@@ -28,17 +28,13 @@ func (w *Workload) runStage(ctx context.Context) {
 		if len(output) == 0 && rand.N(2) == 0 { // leaves a gap in the source
 			return nil
 		}
-		//lint:ignore SA1019 WithBatch must keep its guarantee.
-		_, err := w.Log.Append(collections.WithBatch(ctx, stageName, batch), output...)
-		if errors.Is(err, collections.ErrBatchOverlap) {
-			w.record(Event{Kind: Overlapped, Offset: batch[0].Offset})
-		}
+		_, err := w.Log.Append(collections.Step(ctx, stageName), output...)
 		if err == nil && rand.N(8) == 0 {
 			return errStageCrash
 		}
 		return err
 	}, collections.BatchSize(1+rand.N(32)))
-	unexpected := []error{collections.ErrTrimmed, collections.ErrUndecodable, collections.ErrHistoryChanged, collections.ErrSequenceForgotten, collections.ErrBatchOverlap}
+	unexpected := []error{collections.ErrTrimmed, collections.ErrUndecodable, collections.ErrHistoryChanged, collections.ErrStepReused, collections.ErrBatchOverlap}
 	if slices.ContainsFunc(unexpected, func(target error) bool { return errors.Is(err, target) }) {
 		w.record(Event{Kind: Failed, Error: err.Error()})
 	}

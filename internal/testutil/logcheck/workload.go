@@ -39,15 +39,14 @@ type Kind string
 
 // The kinds of events.
 const (
-	Appended   Kind = "appended"   // the entry ID was acknowledged at Offset
-	Rejected   Kind = "rejected"   // the append of the entry ID was reported as not applied
-	Sequenced  Kind = "sequenced"  // an AppendFrom with the sequence number ID was acknowledged
-	Tailed     Kind = "tailed"     // the loop Reader, which started at Since, received the entry ID at Offset
-	Consumed   Kind = "consumed"   // like Tailed, for the cursor
-	Committed  Kind = "committed"  // the cursor's commit of Offset was acknowledged
-	Handled    Kind = "handled"    // a worker received the entry ID at Offset
-	Overlapped Kind = "overlapped" // the stage had to split the batch at Offset
-	Failed     Kind = "failed"     // Error must not have happened
+	Appended  Kind = "appended"  // the entry ID was acknowledged at Offset
+	Rejected  Kind = "rejected"  // the append of the entry ID was reported as not applied
+	Sequenced Kind = "sequenced" // an AppendFrom with the sequence number ID was acknowledged
+	Tailed    Kind = "tailed"    // the loop Reader, which started at Since, received the entry ID at Offset
+	Consumed  Kind = "consumed"  // like Tailed, for the cursor
+	Committed Kind = "committed" // the cursor's commit of Offset was acknowledged
+	Handled   Kind = "handled"   // a worker received the entry ID at Offset
+	Failed    Kind = "failed"    // Error must not have happened
 )
 
 // Event is an observation of a workload.

@@ -31,8 +31,7 @@ func TestJobWithoutTrace(t *testing.T) {
 		handle := func(context.Context, *job) error { return nil }
 		go scheduled.RunPool(ctx, collections.Pool{}, handle)
 		go periodic.RunPool(ctx, collections.Pool{}, handle)
-		//lint:ignore SA1019 Released programs still call Work.
-		go plain.Work(ctx, time.Minute, handle)
+		go plain.RunPool(ctx, collections.Pool{}, handle)
 		go log.Workers("w").RunPool(ctx, collections.Pool{}, func(context.Context, *collections.LogJob[int]) error { return nil })
 		go periodic.RunPeriodic(ctx, collections.Periodic{Name: "p", Schedule: collections.Every(time.Minute)}, func(time.Time) jobSpec { return jobSpec{Key: "p"} })
 		check(t, scheduled.SetSchedule(t.Context(), collections.ScheduleSpec{Name: "s", Every: time.Minute}, jobSpec{}))

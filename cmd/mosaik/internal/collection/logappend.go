@@ -106,8 +106,6 @@ type appender struct {
 	// previous is the sequence number of the last stored batch, or zero. Each append depends on it, so the items of the source
 	// have no gap and the highest number tells how many there are.
 	previous uint64
-	// unconditional is set if the log's members cannot check previous.
-	unconditional bool
 }
 
 // appendArgs appends the arguments in one batch, which must start at the offset next unless that is nil.
@@ -247,17 +245,9 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	return n, nil
 }
 
-// appendAfter appends values with a sequence number, if the log has accepted the number previous. It omits that condition while a
-// member runs an earlier release.
+// appendAfter appends values with a sequence number, if the log has accepted the number previous.
 func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, values []text) (collections.Span, error) {
-	if !a.unconditional {
-		span, err := a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
-		a.unconditional = errors.Is(err, groups.ErrUnsupportedByMember)
-		if !a.unconditional {
-			return span, err
-		}
-	}
-	return a.log.AppendFrom(ctx, a.source, sequence, values...)
+	return a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
 }
 
 func (a *appender) lostError() error {

@@ -156,7 +156,7 @@ func TestAppendFromSourceAfterALoss(t *testing.T) {
 			t.Errorf("the run during the loss and a shorter run: %+v, %v", r, err)
 		}
 
-		o.Source = "continued by an earlier release"
+		o.Source = "continued without its start"
 		l.log.AppendFrom(t.Context(), o.Source, 3, "c")
 		if r, err := l.appendLines(o, strings.NewReader("a\nb\nc\n")); r.Skipped != 0 || err == nil || !strings.Contains(err.Error(), "but not its first") {
 			t.Errorf("a source without its first items: %+v, %v", r, err)
