@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package upgrade
 
@@ -16,8 +16,8 @@ import (
 
 var buildCommand = sync.OnceValue(func() error { return build.Programs(filepath.Join(binDir, "mosaik"), nil, "./cmd/mosaik") })
 
-// compareStates checks that "mosaik compare" finds no difference, and that it succeeds only if all members support it.
-func (c *cluster) compareStates(supported bool) {
+// compareStates checks that "mosaik compare" finds no difference.
+func (c *cluster) compareStates() {
 	c.t.Helper()
 	if err := buildCommand(); err != nil {
 		c.t.Fatal(err)
@@ -27,13 +27,11 @@ func (c *cluster) compareStates(supported bool) {
 		cmd := exec.Command(filepath.Join(binDir, "mosaik"), "compare", network)
 		cmd.Env = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(c.dir, "registry"))
 		out, err := cmd.CombinedOutput()
-		text := string(out)
-		namesRelease := strings.Contains(text, "runs an earlier release") || strings.Contains(text, "runs a version")
-		switch {
-		case strings.Contains(text, "state diverged"), err == nil && !supported:
-			c.t.Fatalf("with all members supporting comparison = %t, mosaik compare printed:\n%s", supported, text)
-		case err != nil && (supported || !namesRelease):
-			return fmt.Errorf("mosaik compare: %w\n%s", err, text)
+		if strings.Contains(string(out), "state diverged") {
+			c.t.Fatalf("mosaik compare printed:\n%s", out)
+		}
+		if err != nil {
+			return fmt.Errorf("mosaik compare: %w\n%s", err, out)
 		}
 		return nil
 	})

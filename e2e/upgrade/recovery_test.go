@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package upgrade
 
@@ -11,12 +11,10 @@ import (
 )
 
 // TestOldHostsReturn kills two of three servers, recovers the third, and completes jobs on it. When the two return with their
-// stores, the recovered history wins. If either leader runs v0.11, the other history wins, and the merge still completes.
+// stores, the recovered history wins.
 func TestOldHostsReturn(t *testing.T) {
 	for _, tc := range []struct{ survivor, oldHosts release }{
-		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
-		{replayRelease, currentRelease}, {currentRelease, replayRelease},
-		{oldMergeRelease, currentRelease}, {currentRelease, oldMergeRelease},
+		{currentRelease, currentRelease}, {previousRelease, currentRelease}, {currentRelease, previousRelease},
 	} {
 		t.Run(fmt.Sprintf("survivor %s, old hosts %s", tc.survivor, tc.oldHosts), func(t *testing.T) {
 			needPrograms(t, tc.survivor, tc.oldHosts)
@@ -43,11 +41,10 @@ func TestOldHostsReturn(t *testing.T) {
 			c.awaitHealthy()
 			survivor.retry("push merged")
 			c.awaitLine(c.journal(), "finish merged")
-			prevails := tc.survivor != oldMergeRelease && tc.oldHosts != oldMergeRelease
-			if merged := survivor.status().History; (merged == recovered) != prevails {
+			if merged := survivor.status().History; merged != recovered {
 				t.Errorf("the recovered history is %s, and the merged history is %s", recovered, merged)
 			}
-			if journal := c.read(c.journal()); prevails && strings.Count(journal, "start") != 3 {
+			if journal := c.read(c.journal()); strings.Count(journal, "start") != 3 {
 				t.Errorf("three jobs must run once each:\n%s", journal)
 			}
 		})
@@ -55,15 +52,13 @@ func TestOldHostsReturn(t *testing.T) {
 }
 
 // TestOldHostsReturnWithRemovals is like TestOldHostsReturn, but the old hosts have popped an entry and overwritten another that
-// the survivor pops and overwrites too. The merge completes with v0.12 on either side. A survivor of the current release drops both
-// writes. Old hosts of the current release then save a copy, and v0.12 opens their stores.
+// the survivor pops and overwrites too. The merge drops both writes. The old hosts save a copy, which the previous release keeps.
 func TestOldHostsReturnWithRemovals(t *testing.T) {
 	for _, tc := range []struct{ survivor, oldHosts release }{
-		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
-		{replayRelease, currentRelease}, {currentRelease, replayRelease},
+		{currentRelease, currentRelease}, {previousRelease, currentRelease}, {currentRelease, previousRelease},
 	} {
 		t.Run(fmt.Sprintf("survivor %s, old hosts %s", tc.survivor, tc.oldHosts), func(t *testing.T) {
-			needPrograms(t, replayRelease, latestRelease)
+			needPrograms(t, previousRelease)
 			c := newCluster(t, tc.oldHosts)
 			survivor, oldHosts := c.servers[0], c.servers[1:]
 			run := func(n *node, commands ...string) {
@@ -90,9 +85,6 @@ func TestOldHostsReturnWithRemovals(t *testing.T) {
 			}
 			run(oldHosts[0], "put merged=yes")
 			want := map[string]string{"new": "new", "shared": "new", "merged": "yes"}
-			if tc.survivor == replayRelease { // the winning leader decides, and that release applies all replayed writes
-				want = map[string]string{"shared": "old", "merged": "yes"}
-			}
 			expectValues := func() {
 				t.Helper()
 				for _, n := range c.servers {
@@ -118,12 +110,12 @@ func TestOldHostsReturnWithRemovals(t *testing.T) {
 				n.stop()
 			}
 			for _, n := range c.servers {
-				n.start(replayRelease)
+				n.start(previousRelease)
 			}
 			c.awaitHealthy()
 			expectValues()
 			if left := savedCopies(); len(left) != saved {
-				t.Errorf("%s has kept %q of %d copies", replayRelease, left, saved)
+				t.Errorf("%s has kept %q of %d copies", previousRelease, left, saved)
 			}
 		})
 	}

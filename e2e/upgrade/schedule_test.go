@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package upgrade
 
@@ -13,7 +13,7 @@ import (
 // A roll-out neither loses nor repeats a tick. The interval is so short that each election makes several ticks share a command.
 func TestScheduleDuringRollingUpgrade(t *testing.T) {
 	const every = 50 * time.Millisecond
-	c := newCluster(t, latestRelease)
+	c := newCluster(t, previousRelease)
 	c.servers[0].retry(fmt.Sprint("SetSchedule ", every))
 	awaitTicks := func(n *node) {
 		want := n.status().Len + 10
@@ -32,7 +32,7 @@ func TestScheduleDuringRollingUpgrade(t *testing.T) {
 	}
 	awaitTicks(c.servers[0])
 	c.servers[0].retry("pause-schedule")
-	c.compareStates(true)
+	c.compareStates()
 
 	var ticks []time.Time
 	for _, key := range ask[[]string](c.servers[0], "keys") {

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package upgrade
 
@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestAddSecret gives an open network of the latest release a secret by the steps of the manual, of which the first also
+// TestAddSecret gives an open network of the previous release a secret by the steps of the manual, of which the first also
 // upgrades the nodes. No write fails while a node is down, or after its return.
 func TestAddSecret(t *testing.T) {
-	c := newCluster(t, latestRelease)
+	c := newCluster(t, previousRelease)
 	history, written := c.servers[0].status().History, 0
 	write := func(n *node) {
 		ask[any](n, fmt.Sprint("Enqueue job", written))

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build linux
 
 package upgrade
 
@@ -13,10 +13,10 @@ import (
 // and the merge keeps all entries.
 func TestLoneNodeArrives(t *testing.T) {
 	for _, tc := range []struct{ service, lone release }{
-		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
+		{currentRelease, currentRelease}, {previousRelease, currentRelease}, {currentRelease, previousRelease},
 	} {
 		t.Run(fmt.Sprintf("service %s, lone node %s", tc.service, tc.lone), func(t *testing.T) {
-			needPrograms(t, latestRelease)
+			needPrograms(t, previousRelease)
 			c := newCluster(t, tc.service)
 			want := []string{"order"}
 			c.servers[0].retry("push order")

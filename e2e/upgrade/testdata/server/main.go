@@ -1,5 +1,5 @@
 // Command server opens a queue and a lock. It reads commands from stdin and writes one line for each: "ok" with the
-// result, or an error. This file compiles with v0.3; the other files add the commands that need a later release.
+// result, or an error. It compiles with each release that the tests use.
 package main
 
 import (
@@ -40,6 +40,7 @@ type server struct {
 	queue   *collections.PriorityQueue[int, string, string]
 	lock    *collections.Lock
 	journal *os.File
+	load    *load // nil without -role
 
 	workCtx context.Context // canceled when stdin is closed
 	workers sync.WaitGroup
@@ -59,17 +60,10 @@ var commands = map[string]func(s *server, ctx context.Context, arg string) (any,
 		return keys, err
 	},
 	"work": func(s *server, _ context.Context, _ string) (any, error) {
-		for range 4 {
-			s.workers.Go(func() { s.checkExit(s.queue.Work(s.workCtx, lease, s.handle)) })
-		}
+		s.workers.Go(func() {
+			s.checkExit(s.queue.RunPool(s.workCtx, collections.Pool{Workers: 4, Lease: lease, Grace: time.Second}, s.handle))
+		})
 		return nil, nil
-	},
-	"try-lock": func(s *server, ctx context.Context, _ string) (any, error) { // returns the fencing token, or zero
-		lease, ok, err := s.lock.TryAcquire(ctx)
-		if !ok {
-			return 0, err
-		}
-		return lease.Token(), lease.Release(ctx)
 	},
 }
 
@@ -82,7 +76,7 @@ func (s *server) checkExit(err error) {
 func (s *server) status(context.Context, string) (any, error) {
 	st, lock := s.queue.Status().Group, s.lock.Status().Group
 	return map[string]any{
-		"Online": st.Online, "History": st.History, "Voters": st.Voters, "Members": len(st.Members), "Compacted": st.LogCut,
+		"Online": st.Online, "History": st.History, "Voters": st.Voters, "Members": len(st.Members),
 		"Len": s.queue.Len(), "Text": st.String(), "LockOnline": lock.Online, "LockVoters": lock.Voters,
 	}, nil
 }
@@ -116,7 +110,7 @@ func main() {
 }
 
 func run() error {
-	opts := []mosaik.Option{mosaik.WithSeed(*name), mosaik.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)))}
+	opts := []mosaik.Option{mosaik.WithSeed(*name), mosaik.WithoutDHT(), mosaik.WithoutPortMapping(), mosaik.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)))}
 	if *store != "" {
 		disk, err := pebble.Open(*store)
 		if err != nil {
@@ -133,7 +127,7 @@ func run() error {
 
 	group := []groups.Option{groups.ExpectMembers(*expect)}
 	if *compact {
-		group = append(group, groups.WithRetention(groups.Retention{Keep: 10, Most: 40})) // v0.3 lacks MaxEntries
+		group = append(group, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 40}))
 	}
 	s := new(server)
 	if s.journal, err = os.OpenFile(*journal, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
@@ -150,6 +144,12 @@ func run() error {
 	s.workCtx = workCtx
 	defer s.workers.Wait()
 	defer stop()
+	if *role != "" {
+		if s.load, err = openLoad(net, s, group); err != nil {
+			return err
+		}
+		defer s.load.close()
+	}
 
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
@@ -168,12 +168,8 @@ func (s *server) execute(line string) string {
 	if err == nil {
 		text, err = json.Marshal(result)
 	}
-	switch {
-	case errors.Is(err, groups.ErrNotKnownYet):
-		return fmt.Sprint("ErrNotKnownYet ", err)
-	case err != nil:
+	if err != nil {
 		return fmt.Sprintf("error %q", err)
-	default:
-		return "ok " + string(text)
 	}
+	return "ok " + string(text)
 }
