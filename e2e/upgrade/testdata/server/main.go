@@ -61,7 +61,7 @@ var commands = map[string]func(s *server, ctx context.Context, arg string) (any,
 	},
 	"work": func(s *server, _ context.Context, _ string) (any, error) {
 		s.workers.Go(func() {
-			s.checkExit(s.queue.RunPool(s.workCtx, collections.Pool{Workers: 4, Lease: lease, Grace: time.Second}, s.handle))
+			s.checkExit(s.queue.RunPool(s.workCtx, collections.Pool{Workers: 4, Lease: lease, GracePeriod: time.Second}, s.handle))
 		})
 		return nil, nil
 	},
