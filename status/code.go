@@ -198,7 +198,7 @@ const (
 	CodeProcessExited Code = "process-exited"
 	// CodeShuttingDown means that the node is shutting down.
 	CodeShuttingDown Code = "shutting-down"
-	// CodeStatusUnsupported means that the node's version of mosaik does not serve its status.
+	// CodeStatusUnsupported means that the node does not serve its status.
 	CodeStatusUnsupported Code = "status-unsupported"
 	// CodeStatusFailed means that a status request has failed, for example because of a malformed response.
 	CodeStatusFailed Code = "status-failed"

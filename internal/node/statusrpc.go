@@ -90,7 +90,7 @@ func StatusFailure(err error, timeout time.Duration) reason.Reason {
 	case errors.Is(err, transport.ErrUnreachable), errors.Is(err, transport.ErrNoAddress):
 		return reason.New(status.CodeUnreachable, "it is unreachable from this node")
 	case link.CodeOf(err) == link.CodeUnknownProtocol:
-		return reason.New(status.CodeStatusUnsupported, "its version of mosaik does not report a status")
+		return reason.New(status.CodeStatusUnsupported, "it does not report a status")
 	case link.CodeOf(err) == link.CodeShutdown:
 		return reason.New(status.CodeShuttingDown, "it is shutting down")
 	}

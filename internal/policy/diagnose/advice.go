@@ -338,7 +338,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeShuttingDown: wait,
 	status.CodeStatusUnsupported: {
-		Action: "Update the program on that node to see its status.",
+		Action: "No action is required: the node is a command, or is starting or stopping.",
 	},
 	status.CodeStatusFailed: {
 		Action:       "Check the log of that node.",
