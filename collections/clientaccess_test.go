@@ -10,8 +10,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -110,42 +108,5 @@ func TestClientTickets(t *testing.T) {
 		time.Sleep(time.Second)
 		checkDenied(t, c, "the member's ticket: ")
 		checkEntries(t, m.All(), map[string]int{"k": 2})
-	})
-}
-
-// announcingVersion makes a node announce an earlier protocol version.
-func announcingVersion(version uint8) mosaik.Option {
-	return func(c *node.Config) error {
-		newHost := c.NewHost
-		c.NewHost = func(config transport.Config) (transport.Host, error) {
-			config.Versions = transport.Versions{Min: 1, Max: version}
-			return newHost(config)
-		}
-		return nil
-	}
-}
-
-// A client reports members of an earlier release at once. With a member of this release it works, without deduplication.
-func TestClientWithEarlierRelease(t *testing.T) {
-	t.Parallel()
-	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		ctx := t.Context()
-		old := net.Add(announcingVersion(transport.VersionClients - 1))
-		net.DiscoverAll(ctx)
-		m := openCounters(t, old)
-		c, start := newCounterClient(t, net.Node(0)), time.Now()
-		checkIs(t, c.When().Online(ctx), collections.ErrClientsUnsupported)
-		_, err := c.Put(ctx, "k", 1)
-		checkIs(t, err, collections.ErrClientsUnsupported, collections.ErrNotApplied)
-		if time.Since(start) > 500*time.Millisecond {
-			t.Errorf("the errors took %v", time.Since(start))
-		}
-		openCounters(t, net.Node(0), collections.Observer())
-		for _, c := range []*counterClient{c, connectCounters(t, net.Node(1))} {
-			mustWrite[int](t)(c.Add(ctx, "k", 1))
-		}
-		checkNoError(t, m.Strong(ctx))
-		n, _ := m.Get("k")
-		expect(t, "2 false")(n, m.Status().Deduplicates)
 	})
 }

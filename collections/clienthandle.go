@@ -137,8 +137,7 @@ type ClientWhen struct{ client client.Handle }
 func (h *clientHandle) When() *ClientWhen { return &ClientWhen{h.core} }
 
 // Online waits until the client has a member that can reach a quorum. It fails with [ErrTypeMismatch] if the client's types
-// are incompatible with the collection, with [ErrAccessDenied] if the members reject the client, and with
-// [ErrClientsUnsupported] if they do not serve clients.
+// are incompatible with the collection, and with [ErrAccessDenied] if the members reject the client.
 func (w *ClientWhen) Online(ctx context.Context) error { return w.client.AwaitOnline(ctx) }
 
 // Offline waits until the client has no member that responds and can reach a quorum. A client without calls in progress

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -93,22 +92,6 @@ func TestDistantWorkersNeedOneRoundTrip(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestDistantWorkerAtEarlierMember(t *testing.T) {
-	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
-		earlier := net.Add(announcingVersion(transport.VersionFetchByClaim - 1))
-		net.SetLink(0, 1, testnet.Link{Delay: consumerRoundTrip / 2})
-		net.DiscoverAll(t.Context())
-		time.Sleep(time.Minute) // the nodes measure the round trip
-		must(must(collections.NewLog[string](earlier, "log")).Append(t.Context(), "a", "b"))
-		workers := must(collections.NewLogClient[string](net.Node(0), "log")).Workers("w")
-		for _, want := range []string{"a", "b"} {
-			if got := must(workers.Take(t.Context(), time.Hour)).Item().Value; got != want {
-				t.Errorf("Take returned %q, want %q", got, want)
-			}
-		}
-	})
 }
 
 func TestOverlappingClaimsSurviveOutage(t *testing.T) {

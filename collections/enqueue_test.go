@@ -196,8 +196,7 @@ func TestJobStats(t *testing.T) {
 	})
 }
 
-// A queue cannot become managed while the release of a member is unknown. A pool waits for that member.
-func TestUnreachableMemberDefersManagedQueue(t *testing.T) {
+func TestFirstEnqueueWhileMemberIsUnreachable(t *testing.T) {
 	t.Parallel()
 	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
@@ -205,13 +204,9 @@ func TestUnreachableMemberDefersManagedQueue(t *testing.T) {
 		mustWrite[int](t)(qs[0].Push(t.Context(), 0, "a", 0))
 		net.Isolate(2)
 		time.Sleep(7 * time.Second)
-		if _, err := qs[0].Enqueue(t.Context(), intSpec{Key: "b"}); !errors.Is(err, groups.ErrUnsupportedByMember) || !strings.Contains(err.Error(), "cannot be reached") {
-			t.Errorf("Enqueue returned %v", err)
-		}
+		must(qs[0].Enqueue(t.Context(), intSpec{Key: "b"}))
 		startPool(t, qs[0], collections.Pool{}, func(context.Context, *intJob) error { return nil })
-		time.Sleep(time.Second)
-		net.Heal()
-		net.WaitFor("the job", func() bool { return qs[0].Status().Jobs.Completed == 1 })
+		net.WaitFor("the jobs", func() bool { return qs[0].Status().Jobs.Completed == 2 })
 	})
 }
 

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -113,26 +111,5 @@ func TestEphemeralEntriesInSteps(t *testing.T) {
 			extendErr = collections.ErrLost
 		}
 		w.runAttempts(attempt, attempt)
-	})
-}
-
-func TestEphemeralEntriesWithEarlierRelease(t *testing.T) {
-	t.Parallel()
-	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
-		ctx, previous := t.Context(), net.Add(announcingVersion(transport.VersionFormat7-1))
-		net.DiscoverAll(ctx)
-		old, client := openCounters(t, previous), connectCounters(t, net.Node(1))
-		_, _, err := client.PutEphemeral(ctx, "k", 1)
-		checkIs(t, err, groups.ErrUnsupportedByMember, collections.ErrNotApplied)
-		m := openCounters(t, net.Node(0))
-		net.WaitFor("two voters", func() bool { return m.Status().Group.Voters == 2 })
-		for _, owner := range []entryOwner{m, connectCounters(t, net.Node(0))} {
-			_, _, err = owner.PutEphemeral(ctx, "k", 1)
-			checkIs(t, err, groups.ErrUnsupportedByMember, collections.ErrNotApplied)
-		}
-		checkNoError(t, old.Close())
-		lease := mustOwn(t, client, "k")
-		expect(t, "1 true")(brief(connectCounters(t, previous).Delete(ctx, "k"))) // an earlier client still works
-		expect(t, "true")(chans.WaitFor(time.Second, lease.Done()))
 	})
 }

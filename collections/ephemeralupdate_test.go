@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -79,25 +77,6 @@ func TestUpdateEphemeralInSteps(t *testing.T) {
 		w.runAttempts(attempt, attempt)
 		expect(w.T, "1 true")(w.sums.Get(w.Context(), "detached"))
 		expect(w.T, "2 true")(w.sums.Get(w.Context(), "k"))
-	})
-}
-
-func TestOnlyValidUpdateRaisesFormat(t *testing.T) {
-	t.Parallel()
-	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
-		ctx, previous := t.Context(), net.Add(announcingVersion(transport.VersionFormat8-1))
-		net.DiscoverAll(ctx)
-		m, client := openCounters(t, net.Node(0)), connectCounters(t, net.Node(1))
-		lease, released := mustOwn(t, client, "k"), must(mustOwn(t, client, "released").Detach(ctx, time.Hour))
-		checkNoError(t, m.ReleaseLease(ctx, released))
-		checkLost(t, "a released lease", client.UpdateLeased(ctx, released, 2))
-
-		old := openCounters(t, previous)
-		net.WaitFor("two voters", func() bool { return m.Status().Group.Voters == 2 })
-		checkIs(t, client.UpdateEphemeral(ctx, lease, 2), groups.ErrUnsupportedByMember, collections.ErrNotApplied)
-		checkNoError(t, old.Close())
-		checkNoError(t, client.UpdateEphemeral(ctx, lease, 2))
-		expect(t, "2 true")(connectCounters(t, previous).Get(ctx, "k")) // an earlier client still works
 	})
 }
 

@@ -23,9 +23,6 @@ var (
 	// ErrAccessDenied reports that the client and the members do not accept each other's secret or tickets, or that the
 	// members have opened the name with another secret or other validators.
 	ErrAccessDenied = routing.ErrAccessDenied
-
-	// ErrClientsUnsupported reports that no reachable member serves clients; see docs/reference/old-releases.md.
-	ErrClientsUnsupported = routing.ErrClientsUnsupported
 )
 
 // ErrSuperseded reports that a running job of a managed queue was replaced or removed. It wraps [ErrLost]. No job with

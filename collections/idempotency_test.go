@@ -13,8 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -187,35 +185,6 @@ func TestSequenceNumbersDoNotExpire(t *testing.T) {
 		}
 		if total, _ := m.Get("total"); total != 3 {
 			t.Errorf("the total is %d, want 3", total)
-		}
-	})
-}
-
-func TestDeduplicationWithEarlierReleases(t *testing.T) {
-	t.Parallel()
-	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		previous := net.Add(func(c *node.Config) error {
-			open := c.NewHost
-			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Versions = transport.Versions{Min: 1, Max: transport.VersionDeduplication - 1}
-				return open(cfg)
-			}
-			return nil
-		})
-		net.DiscoverAll(t.Context())
-		m, ctx := openCounters(t, net.Node(0)), collections.WithIdempotencyKey(t.Context(), "k")
-		old := openCounters(t, previous, collections.Observer())
-		if _, err := m.Add(ctx, "a", 1); !errors.Is(err, groups.ErrUnsupportedByMember) {
-			t.Errorf("beside an earlier release: got %v", err)
-		}
-		old.Close()
-		mustWrite[int](t)(m.Add(ctx, "a", 1))
-		old, err := collections.NewMap[string, int](previous, "m")
-		checkNoError(t, err)
-		defer old.Close()
-		time.Sleep(30 * time.Second)
-		if s := old.Status(); s.Online || !strings.Contains(s.Group.String(), "deduplicates writes") {
-			t.Errorf("the earlier release reports: %v", s.Group)
 		}
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -132,14 +131,11 @@ func takeAll(t *testing.T, w *collections.Workers[any]) (jobs []collections.Leas
 	}
 }
 
-// A field in another case gives each account its own key. Items that an earlier release has admitted with one key finish first.
+// A field in another case gives each account its own key.
 func TestOrderByMatchesAnotherCase(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		previous := net.Add(announcingVersion(transport.VersionFormat5 - 1))
-		net.DiscoverAll(t.Context())
 		l := mustOpen[*collections.Log[any]](t)(collections.NewLog[any](net.Node(0), "orders"))
-		old := mustOpen[*collections.Log[any]](t)(collections.NewLog[any](previous, "orders", collections.Observer()))
 		w := l.Workers("w", collections.OrderBy("Account"))
 		check := func(want string) {
 			t.Helper()
@@ -152,14 +148,8 @@ func TestOrderByMatchesAnotherCase(t *testing.T) {
 			}
 		}
 		appendObjects(t, l, "account", "a", "b", "a")
-		check("1")
-		checkNote(t, l.Status(), `items without the field "Account"`)
-		old.Close()
-		time.Sleep(time.Minute)
-		appendObjects(t, l, "account", "a", "b", "a")
-		for _, want := range []string{"2", "3", "45", "6"} {
-			check(want)
-		}
+		check("12")
+		check("3")
 	})
 }
 

@@ -10,8 +10,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -220,30 +218,5 @@ func TestRejectedStopAtDeadLetterWarnsOnce(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
-	})
-}
-
-func TestLogFeaturesWaitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		ctx, previous := t.Context(), net.Add(announcingVersion(transport.VersionFormat6-1))
-		net.DiscoverAll(ctx)
-		l, old := openPayments(t, net.Node(0), collections.InitialRetention(collections.KeepBytes(8000))), openPayments(t, previous, collections.Observer())
-		appendPayments(t, old, 1, 2, 0)
-		appendPayments(t, l, 3, 3, 0)
-		use := func() []error {
-			_, _, err := l.AppendIf(ctx, 4, payment{N: 4})
-			return []error{
-				err, l.Trim(ctx, collections.AtOffset(2)), l.SetRetention(ctx, collections.KeepUnread()),
-				l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter()).Seek(ctx, collections.Next()),
-			}
-		}
-		for _, err := range use() {
-			checkRejected(t, err, groups.ErrUnsupportedByMember, "format 6")
-		}
-		old.Close()
-		time.Sleep(time.Minute)
-		checkNoError(t, errors.Join(use()...))
-		checkRead(t, l, collections.Oldest(), collections.Next(), "2-4")
 	})
 }

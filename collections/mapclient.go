@@ -16,8 +16,8 @@ import (
 //
 // Reads are linearizable, unless their context comes from [WithStaleReads]. If the member fails or loses its quorum, calls
 // continue at another member, and each write takes effect once. A call fails with groups.ErrOffline or, if it has sent a
-// write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember],
-// [ErrAccessDenied] and [ErrClientsUnsupported].
+// write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember]
+// and [ErrAccessDenied].
 //
 // The first write activates deduplication; see [WithIdempotencyKey].
 //

@@ -90,16 +90,12 @@ func wrapChangeLog(t *testing.T, m *textMap) {
 
 func TestWatchKeysSelects(t *testing.T) {
 	t.Parallel()
-	for _, role := range []string{"member", "local client", "remote client", "client of an earlier release"} {
+	for _, role := range []string{"member", "local client", "remote client"} {
 		t.Run(role, func(t *testing.T) {
 			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 				ctx, member, client := t.Context(), net.Node(0), net.Node(1)
-				switch role {
-				case "local client":
+				if role == "local client" {
 					client = member
-				case "client of an earlier release":
-					member = net.Add(announcingVersion(transport.VersionFormat7 - 1))
-					net.DiscoverAll(ctx)
 				}
 				m := openTextMap(t, member)
 				watchKey, watchPrefix, closeHandle := m.WatchKey, m.WatchPrefix, m.Close

@@ -14,8 +14,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -148,33 +146,6 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		calls.Wait()
-	})
-}
-
-// A quota is not stored while some member could not restore a snapshot that contains it.
-func TestQuotaWaitsForUpgrade(t *testing.T) {
-	t.Parallel()
-	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		type intMap = collections.Map[int, int]
-		other := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
-		previous := net.Add(func(c *node.Config) error {
-			open := c.NewHost
-			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Versions = transport.Versions{Min: 1, Max: transport.VersionQuota - 1}
-				return open(cfg)
-			}
-			return nil
-		})
-		net.DiscoverAll(t.Context())
-		old := mustOpen[*intMap](t)(collections.NewMap[int, int](previous, "m", collections.Observer()))
-		m := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Quota(1)))
-		time.Sleep(5 * time.Second)
-		if quota := other.Status().Quota; quota != 0 {
-			t.Errorf("the quota %d was stored while an old member was present", quota)
-		}
-		exceedsQuota[collections.Outcome[int]](t, "a put of the handle with the option")(m.Put(t.Context(), 1, 1))
-		old.Close()
-		awaitQuota(other, 1)
 	})
 }
 

@@ -2,7 +2,6 @@ package collections_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -13,10 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func sourceNames(t *testing.T, h interface {
@@ -93,42 +89,6 @@ func TestSourcesCanBeListedAndDeleted(t *testing.T) {
 		expect(t, "false")(m.DeleteSource(ctx, "file-1"))
 		if must(write("file-1")).Duplicate || !must(write("file-2")).Duplicate {
 			t.Error("only the deleted source must accept its number again")
-		}
-	})
-}
-
-// Beside a member of v0.4, sequence numbers work without names, and only the calls that need format 5 fail.
-func TestFormat5WithAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		previous := net.Add(announcingVersion(transport.VersionFormat5 - 1))
-		net.DiscoverAll(t.Context())
-		ctx, old := t.Context(), openCounters(t, previous)
-		client := connectCounters(t, net.Node(1))
-		must(client.Add(collections.WithSequence(ctx, "first", 1), "n", 1))
-		_, err := client.Add(collections.WithSequenceAfter(ctx, "first", 1, 2), "n", 1)
-		checkIs(t, err, groups.ErrUnsupportedByMember)
-
-		m := openCounters(t, net.Node(0))
-		net.WaitFor("two members", func() bool { return len(m.Status().Group.Members) == 2 })
-		must(m.Add(collections.WithSequence(ctx, "first", 2), "n", 1))
-		if _, err := m.DeleteSource(ctx, "first"); !errors.Is(err, groups.ErrUnsupportedByMember) {
-			t.Errorf("DeleteSource beside an earlier release: %v", err)
-		}
-		unnamed := sourceNames(t, m)
-		old.Close()
-		time.Sleep(time.Minute)
-		must(m.Add(collections.WithSequence(ctx, "second", 1), "n", 1))
-		if got := sourceNames(t, m); !strings.HasPrefix(got, "#") || got != unnamed+" second" {
-			t.Errorf("the sources are %q, and were %q", got, unnamed)
-		}
-		expect(t, "true")(m.DeleteSource(ctx, unnamed))
-
-		old = must(collections.NewMap[string, int](previous, "m"))
-		defer old.Close()
-		time.Sleep(30 * time.Second)
-		if s := old.Status(); s.Online || !strings.Contains(s.Group.String(), "format 5") {
-			t.Errorf("the earlier release reports: %v", s.Group)
 		}
 	})
 }

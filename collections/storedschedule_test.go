@@ -11,7 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -66,19 +65,15 @@ func TestStoredScheduleCatchesUpAndPauses(t *testing.T) {
 	})
 }
 
-// A client lists the schedules of a member whose protocol lacks the outcomes of ticks.
-func TestSchedulesOfEarlierMember(t *testing.T) {
+func TestClientListsOutcomesOfTicks(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[uint8]string{transport.VersionTickOutcomes - 1: "false false", transport.VersionTickOutcomes: "true true"} {
-		withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
-			ctx, q := t.Context(), openJobs(t, net.Add(announcingVersion(version)))
-			net.DiscoverAll(ctx)
-			checkNoError(t, q.SetSchedule(ctx, collections.ScheduleSpec{Name: "s", Every: time.Second}, intSpec{Unique: true}))
-			time.Sleep(3 * time.Second)
-			s := must(connectJobs(t, net.Node(0)).Schedules(ctx))[0]
-			expect(t, want)(!s.LastJob.IsZero(), s.SkipReason != "")
-		})
-	}
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, q := t.Context(), openJobs(t, net.Node(1))
+		checkNoError(t, q.SetSchedule(ctx, collections.ScheduleSpec{Name: "s", Every: time.Second}, intSpec{Unique: true}))
+		time.Sleep(3 * time.Second)
+		s := must(connectJobs(t, net.Node(0)).Schedules(ctx))[0]
+		expect(t, "true true")(!s.LastJob.IsZero(), s.SkipReason != "")
+	})
 }
 
 func TestInvalidSchedules(t *testing.T) {

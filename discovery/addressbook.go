@@ -3,7 +3,6 @@ package discovery
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -40,8 +39,6 @@ type bookWriter struct {
 	// done is closed when run has exited.
 	done chan struct{}
 
-	versions memberVersions
-
 	mu sync.Mutex
 	// all holds the books in use. It is guarded by mu.
 	all []*addressBook
@@ -52,8 +49,6 @@ type addressBook struct {
 	agent.AddressBook
 	// written is the content of the last successful write. Nil means that the content is unknown.
 	written []bookEntry
-	// writtenVersions holds the protocol versions of the last write.
-	writtenVersions map[PeerID]uint8
 	// writtenAt is the time of the last write attempt.
 	writtenAt time.Time
 	// failed is true if the last write failed.
@@ -121,7 +116,6 @@ func (b *bookWriter) load(book *addressBook) error {
 	if len(peers) == 0 {
 		return nil
 	}
-	b.versions.load(data)
 	d.neighbors.mu.Lock()
 	for _, e := range peers {
 		d.neighbors.contacts.Remember(e.Peer, e.Seen)
@@ -205,21 +199,17 @@ func (b *bookWriter) save(force bool) {
 	if len(peers) == 0 {
 		return
 	}
-	versions := b.versions.of(peers)
-	data, err := json.MarshalIndent(struct {
-		bookFile
-		bookVersions
-	}{bookFile{bookVersion, peers}, bookVersions{versions}}, "", " ")
+	data, err := json.MarshalIndent(bookFile{bookVersion, peers}, "", " ")
 	if err != nil {
 		panic("discovery: address book: " + err.Error()) // the content always marshals
 	}
 	same := func(x, y bookEntry) bool { return x.Peer.ID == y.Peer.ID && slices.Equal(x.Peer.Addrs, y.Peer.Addrs) }
 	for _, book := range all {
-		unchanged := slices.EqualFunc(peers, book.written, same) && maps.Equal(versions, book.writtenVersions)
+		unchanged := slices.EqualFunc(peers, book.written, same)
 		if !force && time.Since(book.writtenAt) < bookRefreshInterval && unchanged {
 			continue
 		}
-		book.written, book.writtenVersions, book.writtenAt = peers, versions, time.Now()
+		book.written, book.writtenAt = peers, time.Now()
 		err := book.SavePeers(b.d.env.Network, data)
 		if err != nil && !book.failed {
 			b.d.log.Warn("failed to write the address book; after a restart this node will know only previously saved peers", "err", err)

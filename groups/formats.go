@@ -8,11 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
-// A format guard is stored as a suffix of the codec's name, because v0.2 to v0.7 refuse a log with another codec and print its
-// name. The prefix and the number after it must not change.
+// A format guard is stored as a suffix of the codec's name, because even a release without guards refuses a log with another
+// codec, and prints its name. The prefix and the number after it must not change.
 const (
 	guardPrefix = " (in collection format "
-	guardSuffix = guardPrefix + "%d: the store is intact; run the release that wrote it, and see docs/upgrading.md before a rollback)"
+	guardSuffix = guardPrefix + "%d: the store is intact; run the release that wrote it)"
 )
 
 // guardedCodec returns the stored form of the codec's name and the guard.

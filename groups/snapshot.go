@@ -83,7 +83,7 @@ func (a *adapter[C, Q, R]) Peek() (transfer.View, error) { return a.view(peek) }
 
 // peek returns a view that is not stored as a snapshot.
 func peek(m Snapshotter) (View, error) {
-	if v, ok := m.(groupformat.VersionChecker); ok {
+	if v, ok := m.(groupformat.Machine); ok {
 		return plainView{v.Peek()}, nil
 	}
 	return m.Snapshot()

@@ -55,9 +55,6 @@ type problem struct {
 	StepReused bool `json:"step_reused,omitempty"`
 	// OtherKeys is set if the error is the outcome of an earlier write with the same step and other keys.
 	OtherKeys bool `json:"other_keys,omitempty"`
-	// FormatPending is set if a step needs a new format while a member with an unknown release is unreachable. The worker should
-	// snooze its job.
-	FormatPending bool `json:"format_pending,omitempty"`
 	// DiskFull is set if the write was rejected because disks are full. It succeeds again once there is space.
 	DiskFull bool `json:"disk_full,omitempty"`
 	// MemoryFull is set if the write was rejected because members have reached their memory limits.

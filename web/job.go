@@ -9,7 +9,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	displaynames "github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
@@ -206,9 +205,6 @@ func extendJob(ctx context.Context, c *call) (response, error) {
 	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.params.lease()))
 }
 
-// unmanagedBackoff replaces the retry policy while a member runs a release without managed queues.
-var unmanagedBackoff = backoff.Exponential(time.Second, 5*time.Minute)
-
 // failJob reports a failed attempt. Only its parameters make the queue managed.
 func failJob(ctx context.Context, c *call) (response, error) {
 	cause, err := c.body.failure()
@@ -216,15 +212,12 @@ func failJob(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	q := handleOf[*jsonQueue](c)
-	attempt, token := c.jobID()
+	_, token := c.jobID()
 	switch {
 	case queryParam(c.params, "permanent", false):
-		return c.jobResponse(c.managedError(q.FailLease(ctx, token, collections.Permanent(cause))))
+		return c.jobResponse(q.FailLease(ctx, token, collections.Permanent(cause)))
 	case queryParam(c.params, "backoff", false) || c.keyed: // A queue that stores idempotency keys is managed.
-		if err = q.FailLease(ctx, token, cause); isUnsupported(err) && !c.keyed {
-			err = q.ReleaseLease(ctx, token, unmanagedBackoff.Delay(max(attempt, 1), 0.5))
-		}
-		return c.jobResponse(err)
+		return c.jobResponse(q.FailLease(ctx, token, cause))
 	}
 	switch s, err := q.Status(ctx); {
 	case err != nil:
@@ -236,20 +229,11 @@ func failJob(ctx context.Context, c *call) (response, error) {
 	}
 }
 
-// managedError converts the error of a write that needs a managed queue. If a member does not support that, the result is
-// permanent, because clients would retry after "unavailable".
-func (c *call) managedError(err error) error {
-	if isUnsupported(err) && !c.keyed {
-		return errorf(functions.FailedPrecondition, "%v", err)
-	}
-	return err
-}
-
 // allJobsHandler returns a route handler that applies an operation to all jobs in a state.
 func allJobsHandler(apply func(*jsonQueue, context.Context) (collections.Outcome[int], error)) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
 		o, err := apply(handleOf[*jsonQueue](c), ctx)
-		return countResponse(o, c.managedError(err))
+		return countResponse(o, err)
 	}
 }
 
@@ -274,5 +258,5 @@ func setPolicy(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	version, err := handleOf[*jsonQueue](c).SetPolicy(ctx, policy)
-	return response{value: outcome{OK: true, Version: version}}, c.managedError(err)
+	return response{value: outcome{OK: true, Version: version}}, err
 }

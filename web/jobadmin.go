@@ -35,7 +35,7 @@ func jobAdminRoutes() []*route {
 
 func pauseQueueHandler(paused bool) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
-		return response{value: outcome{OK: true}}, c.managedError(handleOf[*jsonQueue](c).SetPaused(ctx, paused))
+		return response{value: outcome{OK: true}}, handleOf[*jsonQueue](c).SetPaused(ctx, paused)
 	}
 }
 
@@ -53,7 +53,7 @@ func bulkHandler(apply func(*jsonQueue, context.Context, ...collections.JSON) (c
 			keys[i] = collections.JSON(key)
 		}
 		o, err := remove(ctx, c, func() (collections.Outcome[int], error) { return apply(handleOf[*jsonQueue](c), ctx, keys...) })
-		return countResponse(o, c.managedError(err))
+		return countResponse(o, err)
 	}
 }
 

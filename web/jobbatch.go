@@ -86,7 +86,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
 	}
 	out.IDs = idsIfLarge(out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
-	return response{value: out}, c.managedError(err)
+	return response{value: out}, err
 }
 
 func runItemBatch(ctx context.Context, c *call) (response, error) {

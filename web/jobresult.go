@@ -98,7 +98,7 @@ func completeJob(ctx context.Context, c *call) (response, error) {
 		}
 	}
 	_, token := c.jobID()
-	return c.jobResponse(c.managedError(handleOf[*jsonQueue](c).CompleteLeaseWith(ctx, token, body.Result, next...)))
+	return c.jobResponse(handleOf[*jsonQueue](c).CompleteLeaseWith(ctx, token, body.Result, next...))
 }
 
 // decodeLists decodes a body that is an object with lists into v. It reserves memory for their elements until free is called.
@@ -134,11 +134,11 @@ func getJobStatus(ctx context.Context, c *call) (response, error) {
 		case err == nil, errors.Is(err, collections.ErrJobFailed), errors.Is(err, collections.ErrJobUnknown):
 			return response{value: jobStatusOf(s)}, nil
 		case waiting.Err() == nil || ctx.Err() != nil:
-			return response{}, c.managedError(err)
+			return response{}, err
 		}
 	}
 	s, err := q.JobStatus(ctx, key)
-	return response{value: jobStatusOf(s)}, c.managedError(err)
+	return response{value: jobStatusOf(s)}, err
 }
 
 func listCompletedJobs(ctx context.Context, c *call) (response, error) {

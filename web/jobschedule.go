@@ -76,17 +76,17 @@ func setSchedule(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	return response{value: outcome{OK: true}}, c.managedError(handleOf[*jsonQueue](c).SetSchedule(ctx, spec, template))
+	return response{value: outcome{OK: true}}, handleOf[*jsonQueue](c).SetSchedule(ctx, spec, template)
 }
 
 func deleteSchedule(ctx context.Context, c *call) (response, error) {
 	found, err := handleOf[*jsonQueue](c).DeleteSchedule(ctx, c.pathParams["schedule"])
-	return response{value: outcome{OK: found}}, c.managedError(err)
+	return response{value: outcome{OK: found}}, err
 }
 
 func pauseScheduleHandler(paused bool) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
 		found, err := handleOf[*jsonQueue](c).SetSchedulePaused(ctx, c.pathParams["schedule"], paused)
-		return response{value: outcome{OK: found}}, c.managedError(err)
+		return response{value: outcome{OK: found}}, err
 	}
 }

@@ -186,7 +186,7 @@ func (c *call) push(ctx context.Context, keyText string) (response, error) {
 		o, err := q.Enqueue(ctx, collections.JobSpec[collections.JSON, collections.JSON, collections.JSON]{
 			Priority: priority, Key: key, Value: value, Delay: c.params.delay(), Unique: true, UniqueFor: uniqueFor,
 		})
-		return response{value: outcome{OK: o.OK, Version: o.Version}}, c.managedError(err)
+		return response{value: outcome{OK: o.OK, Version: o.Version}}, err
 	}
 	return c.conditionalWrite(ctx, &writeOp{
 		key: key, load: func() (collections.JSON, bool, error) { return q.Get(ctx, key) },

@@ -101,7 +101,7 @@ func (s *server) probe(ctx context.Context, k *kind, key collectionKey) error {
 		return err
 	}
 	defer client.Close()
-	if _, err = client.Len(ctx); errors.Is(err, collections.ErrClientsUnsupported) || errors.Is(err, collections.ErrAccessDenied) {
+	if _, err = client.Len(ctx); errors.Is(err, collections.ErrAccessDenied) {
 		return nil
 	}
 	return err

@@ -111,7 +111,7 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 		v.Duplicate = isDuplicate()
 		res.value = v
 	}
-	return res, withFormatPending(c.stepAttempt, err)
+	return res, err
 }
 
 // sequenceProblem converts the errors of sequence numbers and steps. It returns nil for other errors.

@@ -36,17 +36,7 @@ func getStableID(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	id, err := attempt.ID(ctx)
-	return response{value: stableID{id}}, withFormatPending(attempt, err)
-}
-
-// withFormatPending sets problem.FormatPending in the error of an attempt if that applies. Both arguments may be nil.
-func withFormatPending(attempt clientopt.Attempt, err error) error {
-	if err == nil || attempt == nil || !attempt.FormatPending() {
-		return err
-	}
-	p := *toProblem(err)
-	p.FormatPending = true
-	return &p
+	return response{value: stableID{id}}, err
 }
 
 // attemptOf returns the attempt of the lease in the path of a call.
@@ -104,7 +94,7 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if err == nil && queryParam(c.params, repeatedParam.name, false) {
 		c.stepAttempt.CountRepetition()
 	}
-	return ctx, withFormatPending(c.stepAttempt, err)
+	return ctx, err
 }
 
 // withFirstValue corrects the result of a write that reports the request body, because the retry of a step may have another body.

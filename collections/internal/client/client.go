@@ -304,9 +304,3 @@ func (*Client) RetentionCommand(_ context.Context, r engine.RetentionOptions) (r
 
 // IsSettled reports whether a write needs no commands before it, to declare the types or to fence earlier writes.
 func (cl *Client) IsSettled() bool { return cl.Declared.Load() && !cl.slots.hasAbandoned.Load() }
-
-// MemberSpeaks reports whether the client has a member with at least a protocol version.
-func (cl *Client) MemberSpeaks(version uint8) bool {
-	r := cl.router.View().Route
-	return r != nil && (r.Local != nil || r.Session.Version() >= version)
-}

@@ -7,7 +7,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // renewClaims renews the leases of the jobs that commands claim, until stop is called. The tokens arrive only with the jobs'
@@ -23,9 +22,6 @@ func (cl *Client) renewClaims(ctx context.Context, commands []replica.Command) (
 		return func() {}
 	}
 	return cl.RenewDuringDownload(ctx, lease, len(claims), func(ctx context.Context, i int) (replica.Op, bool) {
-		if !cl.MemberSpeaks(transport.VersionFragments) {
-			return replica.Op{}, false
-		}
 		x := &exchange.FindClaim{Identity: *claims[i].Identity}
 		err := cl.Perform(ctx, x, exchange.CallStale)
 		return replica.ExtendOp(x.Claim, time.Duration(claims[i].Do[0].TTL)), err == nil && x.Claim.Token != 0

@@ -32,12 +32,12 @@ func (cl *Client) Perform(ctx context.Context, x exchange.Exchange, mode exchang
 }
 
 // ReadAhead performs an exchange that reads the following batches of a loop as chunks, and calls each for them until it returns
-// false. It ends early if the member is near or runs an earlier release, and the loop then continues with single requests.
+// false. It ends early if the member is near, and the loop then continues with single requests.
 func (cl *Client) ReadAhead(ctx context.Context, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
 	if r := cl.router.View().Route; r == nil || r.Local != nil || !r.Session.ReadsAhead() {
 		return nil
 	}
-	return IgnoreEarlierMember(cl.stream(ctx, x, mode, each))
+	return cl.stream(ctx, x, mode, each)
 }
 
 // retryBackoff spaces the attempts of a call while the client's view does not change.
@@ -148,9 +148,7 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 }
 
 func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange.Exchange, class remote.Class, each func() bool) (err error) {
-	if err := exchange.AdaptToMember(x, s.Version()); err != nil {
-		return err
-	}
+	exchange.SetFormats(x)
 	if _, isWrite := x.(*exchange.Write); !isWrite && class != remote.Waiting {
 		pass, ok := cl.reads.Enter(ctx, abandon, false)
 		if !ok {
@@ -194,13 +192,4 @@ func (cl *Client) CallError(cause error, maybeApplied bool) error {
 		outcome = groups.ErrOutcomeUnknown
 	}
 	return fmt.Errorf("collections: %s %q: %w: %w", cl.Kind.Name, cl.Name, outcome, sentinel.Nested(cause, outcome))
-}
-
-// IgnoreEarlierMember returns nil if err reports a member of an earlier release. The queue of such a member cannot have what
-// replica.Format6 adds.
-func IgnoreEarlierMember(err error) error {
-	if errors.Is(err, fault.ErrEarlierMember) {
-		return nil
-	}
-	return err
 }

@@ -202,7 +202,7 @@ func (cl *Client) CompletedJobs(ctx context.Context, cursor string, limit int) (
 	}
 	x := &exchange.ReadCompleted{Cursor: request.Token, Limit: request.Limit, Stale: exchange.IsStale(ctx)}
 	if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
-		return nil, page, IgnoreEarlierMember(err)
+		return nil, page, err
 	}
 	toJSON := coding.KeyAsJSON(x.KeyType)
 	for i := range x.Jobs {
@@ -216,11 +216,6 @@ func (cl *Client) CompletedJobs(ctx context.Context, cursor string, limit int) (
 func (cl *Client) Policy(ctx context.Context) (replica.Policy, error) {
 	x := &exchange.ReadPolicy{Stale: exchange.IsStale(ctx)}
 	err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale))
-	if errors.Is(err, fault.ErrEarlierMember) {
-		var s *exchange.Summary
-		s, err = cl.Describe(ctx, false)
-		x.Policy = s.Policy
-	}
 	return x.Policy, err
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -30,8 +29,7 @@ func (cl *Client) attemptWithSpares(ctx context.Context, v *routing.View, x exch
 			return err
 		}
 		rejected, unknown := classify(err)
-		concernsMember := fault.IsFull(err) || errors.Is(err, fault.ErrEarlierMember)
-		if rejected && !concernsMember || ctx.Err() != nil {
+		if rejected && !fault.IsFull(err) || ctx.Err() != nil {
 			return err
 		}
 		cl.router.Avoid(r)

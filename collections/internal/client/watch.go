@@ -83,7 +83,7 @@ func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, f
 // A member does not report that it has caught up if it has nothing to send. If follow is set but x.Follow is not, the end of the
 // first stream is therefore passed to caughtUp, and a second stream follows the later changes.
 func (cl *Client) runWatch(ctx context.Context, x *exchange.Watch, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
-	filter, deliver := x.Filter, cl.EventsOf(yield)
+	deliver := cl.EventsOf(yield)
 	var partial partialWrite
 	var mismatch error
 	each := func() bool {
@@ -96,14 +96,13 @@ func (cl *Client) runWatch(ctx context.Context, x *exchange.Watch, follow bool, 
 		}
 		for i := range x.Changes {
 			w := &x.Changes[i]
-			matches := w.Kind == exchange.ChangeReset || filter.Matches(&w.Change)
-			skip := !matches || partial.isRepetition(w, x.From)
+			skip := partial.isRepetition(w, x.From)
 			x.From = w.Resume
 			if !skip && !deliver(&x.Schema, &w.Change, w.Resume) {
 				return false
 			}
 		}
-		if x.CaughtUp && (partial.delivered == 0 || !filter.IsZero()) {
+		if x.CaughtUp && (partial.delivered == 0 || !x.Filter.IsZero()) {
 			x.From = x.Reached
 			return caughtUp == nil || x.From == exchange.ResumeWithReset || caughtUp(x.From)
 		}

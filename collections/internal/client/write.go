@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Execute implements engine.Backend.
@@ -167,11 +166,11 @@ func (cl *Client) RemoveJSON(context.Context, replica.Op) (*exchange.Reply, grou
 		cl.Kind.Name, cl.Name, groups.ErrUnsupportedByMember)
 }
 
-// attemptChecked is Client.attempt with the detection of lost writes and inputs, unless the member is too old to report restore points.
+// attemptChecked is Client.attempt with the detection of lost writes and inputs.
 func (cl *Client) attemptChecked(ctx context.Context, r *routing.Route, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
 	w, isWrite := x.(*exchange.Write)
 	covered := func(cmd replica.Command) bool { return cl.losses.Covers(cl.Kind, &cmd) }
-	if !isWrite || r.Local == nil && r.Session.Version() < transport.VersionFormat6 {
+	if !isWrite {
 		return cl.attempt(ctx, r, x, mode, each)
 	}
 	point, detects := r.Health().Restore, slices.ContainsFunc(w.Commands, covered)

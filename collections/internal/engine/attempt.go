@@ -26,8 +26,6 @@ type Attempt struct {
 	Steps  StepUses
 	// changedKeys is set once a step has had other keys than in an earlier attempt.
 	changedKeys atomic.Bool
-	// formatPending is the result of FormatPending.
-	formatPending atomic.Bool
 
 	// marking is a semaphore that guards mark. The first step creates it.
 	create  sync.Once
@@ -78,20 +76,9 @@ func (a *Attempt) markOnce(ctx context.Context) (_ *replica.StepMark, err error)
 	defer func() { <-a.marking }()
 	if a.mark == nil {
 		a.mark, err = a.readMark(context.WithValue(WithoutWriteID(ctx), TxnKey{}, nil))
-		a.noteError(err)
 	}
 	return a.mark, fault.AsNotApplied(err)
 }
-
-// noteError must be called with the result of each request for a step.
-func (a *Attempt) noteError(err error) {
-	if errors.Is(err, fault.ErrMemberUnreachable) {
-		a.formatPending.Store(true)
-	}
-}
-
-// FormatPending implements clientopt.Attempt.
-func (a *Attempt) FormatPending() bool { return a.formatPending.Load() }
 
 var (
 	errUnitLost  = fmt.Errorf("%w: the handler does not hold its job or batch", fault.ErrLost)

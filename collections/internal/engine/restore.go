@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -50,8 +49,6 @@ func (d *LossDetector) CheckInput(ctx context.Context, p remote.RestorePoint, o 
 		return nil
 	}
 	switch history, err := in.currentHistory(ctx); {
-	case errors.Is(err, fault.ErrEarlierMember): // such a member cannot tell
-		return nil
 	case err != nil:
 		return fault.AsNotApplied(err)
 	case history != in.History:

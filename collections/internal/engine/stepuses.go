@@ -100,7 +100,6 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 		call.reportRepetition(c)
 	}
 	return func(res *exchange.Reply, decided bool, err error) error {
-		call.attempt.noteError(err)
 		if err == nil {
 			err = call.checkChange(c, res.StepChange)
 		}

@@ -192,7 +192,7 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) e
 // isOutage reports whether a handler has failed only because a collection or a group was unavailable or full.
 func isOutage(err error) bool {
 	timedOut := errors.Is(err, groups.ErrNotApplied) && errors.Is(err, context.DeadlineExceeded)
-	return fault.IsTransient(err) || timedOut || errors.Is(err, fault.ErrMemberUnreachable) || fault.IsFull(err) || errors.Is(err, fault.ErrLogFull)
+	return fault.IsTransient(err) || timedOut || fault.IsFull(err) || errors.Is(err, fault.ErrLogFull)
 }
 
 // commit commits an offset, and waits through outages. Once ctx is done, it makes a last attempt, so that a stage that is

@@ -17,13 +17,16 @@ import (
 var wireErrors = []error{
 	groups.ErrNotApplied, groups.ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrUnsupportedByMember,
 	groups.ErrReplaced, fault.ErrTypeMismatch, fault.ErrQuotaExceeded, fault.ErrQueueFull, fault.ErrKeyReused, fault.ErrResultDropped, fault.ErrLost,
-	fault.ErrMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, fault.ErrBatchRejected, fault.ErrSequenceForgotten, fault.ErrSequenceMissing, fault.ErrTooManySources,
+	errReserved, codec.ErrValue, groups.ErrPartDamaged, fault.ErrBatchRejected, fault.ErrSequenceForgotten, fault.ErrSequenceMissing, fault.ErrTooManySources,
 	fault.ErrBatchOverlap, fault.ErrOffsetReused,
 	groups.ErrDiskFull,
 	fault.ErrLogFull,
 	fault.ErrAlreadyFinished,
 	groups.ErrMemoryFull,
 }
+
+// errReserved fills a position of wireErrors that must not be reused.
+var errReserved = errors.New("reserved")
 
 // MemberError is an error that a member has returned.
 type MemberError struct {

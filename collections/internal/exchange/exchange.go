@@ -9,12 +9,9 @@ import (
 	"encoding/json"
 	"math"
 
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Exchange is a request of a client together with its response. Package member serves it.
@@ -29,7 +26,7 @@ type Exchange interface {
 // method identifies the type of an exchange.
 type method uint8
 
-// The methods. The numbers are part of the protocol.
+// The methods. The numbers are part of the protocol, and 16 is reserved.
 const (
 	methodDescribe  method = 1
 	methodRow       method = 2
@@ -47,13 +44,12 @@ const (
 	methodJobStatus     method = 13
 	methodCompletedJobs method = 14
 	methodPolicy        method = 15
-	methodSchedules     method = 16
 	methodStepMark      method = 17
 	methodFindClaim     method = 18
 	methodPages         method = 19
 
-	methodScheduleOutcomes method = 20
-	methodAwaitPush        method = 21
+	methodSchedules method = 20
+	methodAwaitPush method = 21
 
 	MethodLogLocate       method = 32
 	methodLogRead         method = 33
@@ -85,13 +81,12 @@ var Methods = map[method]func() Exchange{
 	methodJobStatus:     func() Exchange { return new(ReadJobStatus) },
 	methodCompletedJobs: func() Exchange { return new(ReadCompleted) },
 	methodPolicy:        func() Exchange { return new(ReadPolicy) },
-	methodSchedules:     func() Exchange { return &ReadSchedules{omitOutcomes: true} },
 	methodStepMark:      func() Exchange { return new(ReadStepMark) },
 	methodFindClaim:     func() Exchange { return new(FindClaim) },
 	methodPages:         func() Exchange { return &ReadPages{new(ReadPage)} },
 
-	methodScheduleOutcomes: func() Exchange { return new(ReadSchedules) },
-	methodAwaitPush:        func() Exchange { return new(AwaitPush) },
+	methodSchedules: func() Exchange { return new(ReadSchedules) },
+	methodAwaitPush: func() Exchange { return new(AwaitPush) },
 
 	MethodLogLocate:       func() Exchange { return new(LogLocate) },
 	methodLogRead:         func() Exchange { return &LogRead{new(logread.Batch)} },
@@ -202,75 +197,16 @@ func ModeOf(stale bool) CallMode {
 // TimeField encodes or decodes a time on the group's clock, which may be zero.
 func TimeField(c *wirefmt.Coder, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
-// Formats describes what each format requires of members. Both the rejected peer and this node show the rejection.
-var Formats = [...]struct {
-	Version         uint8 // of the protocol
-	Name, Rejection string
-}{
-	replica.FormatManaged:      {transport.VersionManagedQueues, "a managed queue", "the queue is managed, which v0.3 and earlier releases do not support"},
-	replica.FormatDeduplicated: {transport.VersionDeduplication, "deduplication", "the collection deduplicates writes, which earlier releases do not support"},
-	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
-	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which v0.5 and earlier releases do not support"},
-	replica.Format7:            {transport.VersionFormat7, "format 7", "the collection has format 7, which v0.7 and earlier releases do not support"},
-	replica.Format8:            {transport.VersionFormat8, "format 8", "the collection has format 8, which v0.8 and earlier releases do not support"},
-}
-
-// AdaptToMember prepares a client's exchange for a member with a protocol version. The member decides whether a command keeps its
-// format.
-func AdaptToMember(x Exchange, version uint8) error {
-	supported := version >= transport.VersionFormat5
-	adapt := func(cmd *replica.Command) error {
-		cmd.Format = cmd.NeededFormat()
-		if version < Formats[cmd.Format].Version {
-			return fault.ErrEarlierMember
-		}
-		if supported {
-			cmd.Format = max(cmd.Format, cmd.PreferredFormat())
-		}
-		return nil
-	}
+// SetFormats gives the commands of a client's exchange a format in which all of their fields are encoded.
+func SetFormats(x Exchange) {
 	switch x := x.(type) {
 	case *Write:
 		for i := range x.Commands {
-			if err := adapt(&x.Commands[i]); err != nil {
-				return err
-			}
+			x.Commands[i].Format = max(x.Commands[i].NeededFormat(), x.Commands[i].PreferredFormat())
 		}
-	case *Watch:
-		x.omitFilter = version < transport.VersionFormat7
-	case *Export:
-		x.omitEphemeral = version < transport.VersionFormat7
 	case *AwaitTurn:
-		return adapt(&x.Command)
-	case *ReadRecorded:
-		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step, Digest: x.Identity.Digest}})
-	case *ReadPages, *LogReads:
-		if version < transport.VersionWindows {
-			return fault.ErrEarlierMember
-		}
-	case *LogFetchByClaim:
-		if version < transport.VersionFetchByClaim {
-			return fault.ErrEarlierMember
-		}
-	case *ReadStepMark:
-		if version < transport.VersionFormat7 {
-			return fault.ErrEarlierMember
-		}
-	case *ReadSchedules:
-		x.omitOutcomes = version < transport.VersionTickOutcomes
-		if version < transport.VersionFormat6 {
-			return fault.ErrEarlierMember
-		}
-	case *ReadJobStatus, *ReadCompleted, *ReadPolicy, *LogTrimPoint:
-		if version < transport.VersionFormat6 {
-			return fault.ErrEarlierMember
-		}
-	case *ReadSources, *LogItemMark:
-		if !supported {
-			return fault.ErrEarlierMember
-		}
+		x.Command.Format = max(x.Command.NeededFormat(), x.Command.PreferredFormat())
 	}
-	return nil
 }
 
 // jsonField encodes or decodes *v as JSON, so that later releases can add fields. what names it in the error.

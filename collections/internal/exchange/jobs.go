@@ -47,7 +47,7 @@ func (x *AwaitJobs) request(c *wirefmt.Coder) {
 func (x *AwaitJobs) response(c *wirefmt.Coder) { wirefmt.Int(c, &x.Ready, claiming.MaxBatch) }
 
 // AwaitPush is the request of a member at which a client waits for a job. It asks another member for a push, which the sender
-// then proposes. It requires transport.VersionHandoff.
+// then proposes.
 type AwaitPush struct {
 	// Push is nil if no client has pushed a job for a while.
 	Push *replica.Command
@@ -168,8 +168,6 @@ func (x *ReadPolicy) response(c *wirefmt.Coder) {
 // ReadSchedules reads the stored schedules.
 type ReadSchedules struct {
 	Stale bool
-	// omitOutcomes selects the method of earlier releases, whose response lacks LastJob and SkipReason.
-	omitOutcomes bool
 
 	Schema    replica.Schema
 	Schedules []ListedSchedule
@@ -186,12 +184,7 @@ type ListedSchedule struct {
 	SkipReason string
 }
 
-func (x *ReadSchedules) method() method {
-	if x.omitOutcomes {
-		return methodSchedules
-	}
-	return methodScheduleOutcomes
-}
+func (*ReadSchedules) method() method { return methodSchedules }
 
 func (x *ReadSchedules) request(c *wirefmt.Coder) { c.Bool(&x.Stale) }
 
@@ -201,10 +194,8 @@ func (x *ReadSchedules) response(c *wirefmt.Coder) {
 		s.StoredSchedule.Fields(c)
 		TimeField(c, &s.Next)
 		c.Text(&s.Problem, maxWireText)
-		if !x.omitOutcomes {
-			TimeField(c, &s.LastJob)
-			c.Text(&s.SkipReason, maxWireText)
-		}
+		TimeField(c, &s.LastJob)
+		c.Text(&s.SkipReason, maxWireText)
 	})
 }
 
@@ -222,8 +213,7 @@ func JobStateName(s replica.JobState) string {
 	return "unknown"
 }
 
-// FindClaim looks up the job that a deduplicated command has claimed, without its value. It reads the member's replica, and
-// requires transport.VersionFragments.
+// FindClaim looks up the job that a deduplicated command has claimed, without its value. It reads the member's replica.
 type FindClaim struct {
 	Identity replica.Identity
 

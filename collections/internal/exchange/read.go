@@ -235,9 +235,8 @@ type Watch struct {
 	From groups.Index
 	// Sync makes the member catch up with the leader first. Follow makes it wait for further changes.
 	Sync, Follow bool
-	// Filter selects keys of a map. It is not sent if omitFilter is set, so the client must filter as well.
-	Filter     replica.KeyFilter
-	omitFilter bool
+	// Filter selects keys of a map.
+	Filter replica.KeyFilter
 
 	Schema  replica.Schema
 	Changes []WatchedChange
@@ -258,7 +257,7 @@ func (x *Watch) request(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.From)
 	c.Bool(&x.Sync)
 	c.Bool(&x.Follow)
-	if c.Writes() && !x.Filter.IsZero() && !x.omitFilter || !c.Writes() && c.Remaining() > 0 {
+	if c.Writes() && !x.Filter.IsZero() || !c.Writes() && c.Remaining() > 0 {
 		c.Text(&x.Filter.Key, maxWireText)
 		c.Bool(&x.Filter.Exact)
 	}
@@ -279,8 +278,8 @@ type Export struct {
 	Stale bool
 	// Started is set once the client has written a chunk. Another member cannot continue the export.
 	Started bool
-	// Ephemeral includes ephemeral entries. It is not sent if omitEphemeral is set, because the member cannot have any.
-	Ephemeral, omitEphemeral bool
+	// Ephemeral includes ephemeral entries.
+	Ephemeral bool
 
 	Data []byte
 }
@@ -290,7 +289,7 @@ func (*Export) method() method { return methodExport }
 func (x *Export) request(c *wirefmt.Coder) {
 	c.Bool(&x.Stale)
 	c.Bool(&x.Started)
-	if c.Writes() && x.Ephemeral && !x.omitEphemeral || !c.Writes() && c.Remaining() > 0 {
+	if c.Writes() && x.Ephemeral || !c.Writes() && c.Remaining() > 0 {
 		c.Bool(&x.Ephemeral)
 	}
 }

@@ -118,7 +118,7 @@ func resultFields(c *wirefmt.Coder, r *Reply) {
 	c.Text(&r.Type, maxWireText)
 }
 
-// replayedField encodes Replayed as a Boolean, to which it adds the StepChange. That is zero for the steps of earlier releases.
+// replayedField encodes Replayed as a Boolean, to which it adds the StepChange.
 func replayedField(c *wirefmt.Coder, r *replica.Result) {
 	var n replica.StepChange
 	if r.Replayed {

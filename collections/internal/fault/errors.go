@@ -171,12 +171,6 @@ func IsFull(err error) bool {
 // ErrCannotDeleteSource rejects a DeleteSource of a handle that cannot send it.
 var ErrCannotDeleteSource = errors.New("a source cannot be deleted by a reader or within a transaction")
 
-// ErrMemberUnreachable reports that the release of a member is unknown.
-var ErrMemberUnreachable = errors.New("cannot be reached, so its release is unknown")
-
-// ErrEarlierMember reports that a client's member does not support an exchange.
-var ErrEarlierMember = fmt.Errorf("collections: %w: the client's member runs an earlier release; upgrade it first", groups.ErrUnsupportedByMember)
-
 // NotApplied wraps err with ErrNotApplied, for a write that was not sent. It returns nil if err is nil.
 func NotApplied(err error) error {
 	if err == nil {

@@ -56,7 +56,7 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 	} else {
 		err := callHandler(j.attempt.Context(handlerCtx), handler)
 		reused := j.attempt.Steps.End()
-		a.err = withReuse(a.snoozeForFormat(err), reused)
+		a.err = withReuse(err, reused)
 		a.claim = keeper.stop()
 	}
 	a.stopped = ctx.Err() != nil
@@ -75,23 +75,6 @@ func (a *attempt) interrupted() bool {
 	}
 	_, panicked := errors.AsType[*panicError](a.err)
 	return !panicked && !isPermanent(a.err)
-}
-
-// formatSnooze is the delay of a job whose step waits for a format.
-const formatSnooze = 5 * time.Second
-
-// snoozeForFormat replaces the handler's error with a snooze if a step waits for its format, so that the wait uses no attempts.
-func (a *attempt) snoozeForFormat(err error) error {
-	if !errors.Is(err, fault.ErrMemberUnreachable) || !a.job.attempt.FormatPending() {
-		return err
-	}
-	_, panicked := errors.AsType[*panicError](err)
-	_, snoozed := errors.AsType[snoozeError](err)
-	if panicked || snoozed || isPermanent(err) {
-		return err
-	}
-	a.logger().Warn("a job is snoozed, because its step waits for an unreachable member", "err", err)
-	return Snooze(formatSnooze)
 }
 
 // withReuse returns the result of an attempt from the handler's error and the error for a reused step. Both may be nil.

@@ -7,7 +7,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // BatchSender executes the commands of a [clientopt.JobBatch], for a queue or for a worker group.
@@ -32,14 +31,8 @@ func BatchSlot(worker string, index int, sequence uint64) *replica.Identity {
 	return &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, worker, uint64(index)), Sequence: sequence}
 }
 
-// ReadyCount implements Leaser. It returns zero for a member of an earlier release, which would omit the details
-// of the jobs that a batch claims after its completions.
-func (c *clientClaims) ReadyCount() int {
-	if !c.client.MemberSpeaks(transport.VersionFormat6) {
-		return 0
-	}
-	return int(c.readyAfterLease.Load())
-}
+// ReadyCount implements Leaser.
+func (c *clientClaims) ReadyCount() int { return int(c.readyAfterLease.Load()) }
 
 // RunBatch implements Leaser.
 func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accept AcceptFunc) (done []clientopt.CompletionState, ready int, err error) {

@@ -148,21 +148,16 @@ type Pool struct {
 	GracePeriod time.Duration
 }
 
-// activate makes the queue managed. It waits while the queue is offline or a member is unreachable.
+// activate makes the queue managed. It waits while the queue is offline.
 func (c *Claimer) activate(ctx context.Context) error {
 	if c.Collection.TxnOf(ctx) != nil {
 		return c.Collection.Reject(errWorkersInTxn)
 	}
-	for warned := false; !c.Collection.Local.HasFormat(replica.FormatManaged); {
+	for !c.Collection.Local.HasFormat(replica.FormatManaged) {
 		_, _, err := c.Collection.Apply(ctx, c.Collection.Command(replica.Op{Act: replica.Activate}))
 		switch {
 		case err == nil:
 			return nil
-		case errors.Is(err, fault.ErrMemberUnreachable):
-			if !warned {
-				c.Logger.Warn("waiting for a member before the queue becomes managed", "err", err)
-			}
-			warned = true
 		case !fault.IsTransient(err):
 			return err
 		}

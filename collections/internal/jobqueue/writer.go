@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/collections/internal/client"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -289,7 +288,7 @@ func (w jobWriter) ChangeSchedule(ctx context.Context, op replica.Op) (found boo
 func (w jobWriter) Schedules(ctx context.Context) (*exchange.ReadSchedules, error) {
 	x := &exchange.ReadSchedules{Stale: exchange.IsStale(ctx)}
 	if err := w.Collection.Backend.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
-		return nil, client.IgnoreEarlierMember(err)
+		return nil, err
 	}
 	return x, nil
 }

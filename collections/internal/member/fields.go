@@ -9,8 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// protectFields ensures that a command preserves the fields that its type lacks, or returns an error. It also covers the clients of
-// earlier releases.
+// protectFields ensures that a command preserves the fields that its type lacks, or returns an error.
 func (c *member) protectFields(ctx context.Context, cmd *replica.Command) error {
 	versions := c.instance.versions.Load()
 	replaces := func(op replica.Op) bool { return op.Act.ReplacesValue() }

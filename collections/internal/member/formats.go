@@ -2,32 +2,19 @@ package member
 
 import (
 	"context"
-	"time"
+	"fmt"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
-// guardTimeout is the time after a change of format until which closing waits for the snapshot that replaces the log's guard.
-const guardTimeout = 2 * time.Second
-
-// formatGuard is a guard that this process has added to the local log.
-type formatGuard struct {
-	added   time.Time
-	removed chan struct{}
-}
-
 // formats implements groupformat.Formats.
-type formats struct {
-	instance *instance
-	base     replica.Format
-}
+type formats struct{ base replica.Format }
 
-// Formats implements groupformat.VersionChecker.
-func (m *stateMachine) Formats() groupformat.Formats { return formats{m.instance, baseFormat(m.kind)} }
+// Formats implements groupformat.Machine.
+func (m *stateMachine) Formats() groupformat.Formats { return formats{baseFormat(m.kind)} }
 
 // baseFormat returns the highest format that excludes no release from a kind of collection.
 func baseFormat(k engine.Kind) replica.Format {
@@ -50,46 +37,44 @@ func (f formats) OfCommand(command []byte, floor uint8) uint8 {
 	return floor
 }
 
-func (formats) OfSnapshot(prefix []byte) uint8 { return uint8(replica.SnapshotFormat(prefix)) }
+// supportsV3 reports whether the group accepts commands with replica.Command.V3. A log that v0.2 has created keeps the command
+// type of that release until all of its members have returned.
+func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Command{V3: true}) }
 
-func (f formats) SetGuarded(guarded bool) {
-	if guarded {
-		f.instance.guard.CompareAndSwap(nil, &formatGuard{time.Now(), make(chan struct{})})
-		return
+// checkSupported sets the format of a command, and checks that the group accepts it. Otherwise the error wraps
+// groups.ErrUnsupportedByMember.
+func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
+	if err := checkLeaseFormat(ctx, c, cmd); err != nil {
+		return err
 	}
-	g := f.instance.guard.Swap(nil)
-	if g == nil || f.instance.formatLogged.Load() { // a guard from an earlier run may have blocked a rollback
-		f.instance.memory.log.Info("a snapshot has replaced the format guard: all releases that support the format can open the collection")
+	cmd.Format = cmd.NeededFormat()
+	if cmd.Format == 0 && c.prefersFormat5(cmd) && c.supportsV3() {
+		cmd.Format = replica.Format5
 	}
-	if g != nil {
-		close(g.removed)
+	if c.instance.HasFormat(cmd.ResultingFormat()) || c.supportsV3() {
+		return nil
 	}
+	if err := c.Strong(ctx); err != nil || c.supportsV3() { // the command type must be current
+		return err
+	}
+	return fmt.Errorf("collections: %s %q: %w: v0.2 has stored it, and not all members have returned since; start or remove the others",
+		c.Kind.Name, c.Name, groups.ErrUnsupportedByMember)
 }
 
-// awaitUnguarded delays closing until all releases that support the format can open the local store again. The data is safe
-// without that, so a timeout is not an error.
-func (i *instance) awaitUnguarded(ctx context.Context) {
-	g := i.guard.Load()
-	if g == nil {
-		return
+// prefersFormat5 reports whether a command has its whole effect only in replica.Format5.
+func (c *member) prefersFormat5(cmd *replica.Command) bool {
+	switch {
+	case cmd.PreferredFormat() != 0:
+		return true
+	case c.instance.HasFormat(replica.Format5):
+		return false
+	case c.instance.MayDrop.Load():
+		return true
+	case c.Kind == engine.KindLog && cmd.SetsRetention():
+		copied := *cmd // keeps all other commands off the heap
+		var raises bool
+		c.inspect(func(m *stateMachine) { raises = m.data.Log().RaisesAge(&copied) })
+		return raises
 	}
-	ctx, cancel := context.WithDeadline(ctx, g.added.Add(guardTimeout))
-	defer cancel()
-	chans.Wait(ctx, g.removed)
-}
-
-// hasHeldData reports whether the collection has been written to. Configuring a new queue does not count.
-func (m *stateMachine) hasHeldData() bool {
-	if m.kind.Rows == replica.KindQueue {
-		return m.data.Size() > 0 || m.data.Token() > 0 || m.data.HasSchedules()
-	}
-	return m.data.Changed() > 0
-}
-
-// logFormat logs that a command has raised the format.
-func (m *stateMachine) logFormat() {
-	if f, log := m.data.Format(), m.instance.memory.log; f > baseFormat(m.kind) && log != nil {
-		m.instance.formatLogged.Store(true)
-		log.Info("the collection's format has changed, which limits rollbacks", "format", int(f), "detail", exchange.Formats[f].Rejection)
-	}
+	return false
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // A handoff brings a push to an early claim on another member. The claim never leaves the member of its client, because only
@@ -190,9 +189,6 @@ func (c *member) receivePushes(peer id.PeerID, registered <-chan struct{}) error
 		return err
 	}
 	defer session.Close()
-	if session.Version() < transport.VersionHandoff {
-		return errNoHandoffs
-	}
 	idle := time.NewTimer(handoffIdleTime)
 	defer idle.Stop()
 	for session.Health().Err == nil {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -50,18 +49,8 @@ type instance struct {
 	skippedJobs coding.Skipped
 	// sources is the number of sources in the local replica.
 	sources metric.Number
-	// formatFailedAt is when the members were last found not to support a higher format, or nil.
-	formatFailedAt atomic.Pointer[time.Time]
-	// earlierVersions has the bit 1<<v set once a peer of the earlier protocol version v has tried to connect to the group.
-	earlierVersions atomic.Uint64
-	// snapshotFormat is the format of the latest snapshot that this node took or restored.
-	snapshotFormat atomic.Uint32
-	// peakBytes is the highest value of stateBytes since that snapshot.
+	// peakBytes is the highest value of stateBytes since the latest snapshot that this node took or restored.
 	peakBytes atomic.Int64
-	// guard is nil unless the local log has a guard that this process has added.
-	guard atomic.Pointer[formatGuard]
-	// formatLogged is set once this process has logged a change of format.
-	formatLogged atomic.Bool
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
 	restorePoint atomic.Pointer[remote.RestorePoint]
 	// pushesInFlight is the number of rows that this node is pushing to a queue.

@@ -18,8 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// logMachine is the state machine of a log. It is a separate type because a groups.PartKeeper makes the node's store
-// unreadable for earlier releases.
+// logMachine is the state machine of a log. It is a separate type because only a log is a groups.PartKeeper.
 type logMachine struct{ *stateMachine }
 
 // UseParts implements groups.PartKeeper.

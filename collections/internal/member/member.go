@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -24,9 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -114,9 +111,6 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		if err == nil {
 			err = c.CheckSchema()
 		}
-		if err == nil && len(o.Key.Former()) > 0 {
-			warnLegacyName(net, c.group.ID(), k.Name+" "+c.Name, logger)
-		}
 		if errors.Is(err, fault.ErrTypeMismatch) {
 			logger.Warn("this program cannot use the collection", "err", err)
 			_ = c.Declare(c.Lifetime) // makes the other nodes log the mismatch
@@ -145,7 +139,6 @@ func (c *member) Close() error {
 		}
 		if last {
 			c.instance.skippedJobs.Flush()
-			c.instance.awaitUnguarded(context.Background())
 			c.service.unregister(c.instance, c.group.ID())
 		}
 	})
@@ -286,20 +279,6 @@ func (t *txn) RemoveJSON(ctx context.Context, op replica.Op) (*exchange.Reply, g
 		return new(exchange.Reply), 0, t.Reject(fault.ErrCannotHold)
 	}
 	return res, version, err
-}
-
-// warnLegacyName logs a warning if a v0.2 node has a separate collection with the same name. v0.2 does not normalize
-// names and secrets, so it can derive a different group id from them.
-func warnLegacyName(net *mosaik.Network, group id.ID, name string, logger *slog.Logger) {
-	for p := range net.Discovery().Catalog().Peers() {
-		for _, g := range p.Groups() {
-			if g != group && input.Text(p.NameOf(g)) == name {
-				logger.Warn("a node of an earlier version has a separate collection with this name, and its elements are not visible here: "+
-					"that version does not normalize white space, quotes or accents in names and secrets", "peer", p.ID())
-				return
-			}
-		}
-	}
 }
 
 // RetentionCommand implements eventlog.Role. A member overrides the stored limits, and logs each change.

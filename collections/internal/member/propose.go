@@ -118,7 +118,7 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	return res, err
 }
 
-// admit checks a proposal against the members' releases, the versions of the value type and the quota, and sets the format of its commands. The caller must
+// admit checks a proposal against the group's command type, the versions of the value type and the quota, and sets the format of its commands. The caller must
 // release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
 	switch p.kind {
@@ -196,7 +196,7 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 			}
 		case replica.Undecodable:
 			return nil, 0, fault.NotApplied(fault.ErrCannotHold)
-		case replica.LogFull: // a client of an earlier release can show an error, but does not know the problem
+		case replica.LogFull: // clients expect an error, not this problem
 			return nil, 0, fault.LogFullError(c.Name, &w.Result)
 		default:
 			return w, res.Index, nil

@@ -12,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // usage tracks the size of a collection on this node. It is safe for concurrent use.
@@ -143,35 +142,19 @@ func (c *replicaView) effectiveQuota() int64 {
 
 // storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
 func (c *member) storeQuota(quota int64, logger *slog.Logger) {
-	for warned := false; ; {
-		err := c.tryStoreQuota(quota, logger)
-		if err == nil {
-			c.pendingQuota.Store(nil)
-			return
-		}
-		if errors.Is(err, errQuotaDeferred) && !warned {
-			warned = true
-			logger.Warn("the quota does not apply to other nodes yet", "err", err)
-		}
+	for c.tryStoreQuota(quota, logger) != nil {
 		if !c.Sleep(c.Lifetime, engine.PollInterval) {
 			return
 		}
 	}
+	c.pendingQuota.Store(nil)
 }
-
-var errQuotaDeferred = errors.New("a member may not support quotas")
 
 func (c *member) tryStoreQuota(quota int64, logger *slog.Logger) error {
 	err := c.Strong(c.Lifetime)
 	stored := c.instance.usage.quota.Get()
 	if err != nil || stored == quota {
 		return err
-	}
-	// Replicas of v0.3 cannot restore a snapshot that has a quota, so the first quota waits until they are upgraded.
-	if stored == 0 {
-		if err := c.checkMemberVersions(c.Lifetime, transport.VersionQuota); err != nil {
-			return fmt.Errorf("%w: %w", errQuotaDeferred, err)
-		}
 	}
 	_, err = c.propose(c.Lifetime, &proposal{kind: control, command: replica.NewCommand(0, replica.SetQuotaOp(quota))})
 	if err == nil && stored != 0 {

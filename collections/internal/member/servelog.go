@@ -217,15 +217,10 @@ func readItems(x *exchange.LogFetch, v *logread.View) error {
 // another case, and the items of one key must never be open under two hashes. Such items therefore get their own key only in
 // replica.Format5, and only once the earlier items with logread.MissingKey have finished.
 func admissibleKeys(ctx context.Context, m *member, group string, keys []uint64, inexact []int) ([]uint64, error) {
-	supported, err := m.supportsFormat5(ctx)
-	if supported && !m.instance.HasFormat(replica.Format5) {
-		_, err = m.propose(ctx, &proposal{kind: control, command: replica.Command{Format: replica.Format5}})
-	}
-	if !supported || err != nil {
-		for _, i := range inexact {
-			keys[i] = logread.MissingKey
+	if !m.instance.HasFormat(replica.Format5) {
+		if _, err := m.propose(ctx, &proposal{kind: control, command: replica.Command{Format: replica.Format5}}); err != nil {
+			return nil, err
 		}
-		return keys, err
 	}
 	m.inspect(func(sm *stateMachine) {
 		if w := sm.data.Log().Workers(group); w != nil && w.HasOpenFromEarlierFormat(logread.MissingKey) {

@@ -96,10 +96,7 @@ func (s *nodeService) Close(ctx context.Context) error {
 	closing.Wait()
 	s.groupsMu.Lock()
 	for _, i := range s.groups {
-		closing.Go(func() {
-			i.stopServing()
-			i.awaitUnguarded(ctx)
-		})
+		closing.Go(i.stopServing)
 	}
 	s.groupsMu.Unlock()
 	closing.Wait()

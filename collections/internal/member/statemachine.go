@@ -91,7 +91,6 @@ func (m *stateMachine) ApplyInPlace(at inplace.Position, c *replica.Command, out
 // apply executes a command, and stores its result in *out unless out is nil.
 func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **exchange.Reply) {
 	m.frozen = nil // lets the garbage collector free replaced rows
-	heldData := m.hasHeldData()
 	m.data.RetainMore(m.instance.catchUpBytes.Load())
 	m.trimChanges() // first, so that watchers get all changes of a large command
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
@@ -107,13 +106,9 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	if out != nil {
 		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}
 	}
-	before := m.instance.Format.Load()
 	m.publish()
 	if size := m.instance.stateBytes(); size > m.instance.peakBytes.Load() {
 		m.instance.peakBytes.Store(size)
-	}
-	if heldData && m.instance.Format.Load() > before {
-		m.logFormat()
 	}
 }
 
@@ -152,7 +147,7 @@ const (
 	rowOverhead      = 32 // estimated bytes that a row adds to a snapshot, besides its key and value
 )
 
-// MaxReplayBytes implements groupformat.VersionChecker.
+// MaxReplayBytes implements groupformat.Machine.
 func (m *stateMachine) MaxReplayBytes() func() int64 {
 	i := m.instance
 	return func() int64 {
@@ -160,7 +155,7 @@ func (m *stateMachine) MaxReplayBytes() func() int64 {
 	}
 }
 
-// SkipsLog implements groupformat.VersionChecker.
+// SkipsLog implements groupformat.Machine.
 func (m *stateMachine) SkipsLog() bool { return m.instance.neverVotes }
 
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.

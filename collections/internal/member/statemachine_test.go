@@ -34,12 +34,12 @@ func TestTokenSurvivesStateReset(t *testing.T) {
 	}
 }
 
-// A comparison of states stores nothing, so the snapshot that protects a new format from a downgrade remains due.
+// A comparison of states stores nothing, so a snapshot that is due remains due.
 func TestPeekLeavesSnapshotDue(t *testing.T) {
 	m := newStateMachine(engine.KindLog, new(instance))
-	m.instance.snapshotFormat.Store(1000)
+	m.instance.peakBytes.Store(1000)
 	m.Peek()
-	if m.instance.snapshotFormat.Load() != 1000 || m.frozen != nil {
+	if m.instance.peakBytes.Load() != 1000 || m.frozen != nil {
 		t.Error("Peek has recorded a snapshot, or has kept its copy")
 	}
 }

@@ -19,9 +19,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
-// ErrEarlierRelease reports a member whose release does not serve clients.
-var ErrEarlierRelease = errors.New("it runs an earlier release")
-
 const (
 	// checkInterval is the interval at which a link with calls in progress checks for silence and stalls. The checks are
 	// counted instead of reading a clock, so that a pause of this process is not blamed on the member.
@@ -73,8 +70,6 @@ type clientLink struct {
 
 	// heard is set whenever bytes arrive, and silent while the member has sent nothing for too long.
 	heard, silent atomic.Bool
-	// reading is set while a frame has arrived in part, and writing during a write to the stream.
-	reading, writing atomic.Bool
 	// heartbeats counts the member's heartbeats.
 	heartbeats atomic.Uint64
 	// lowestRTT is the result of Session.LowestRTT, in nanoseconds.
@@ -131,10 +126,6 @@ func (l *clientLink) run() {
 	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout(n.Host, l.peer))
 	stream, err := n.Host.Open(ctx, l.peer, protocolClients)
 	cancel()
-	if err == nil && stream.PeerVersions().Max < transport.VersionClients {
-		stream.Abort(link.CodeCancelled)
-		err = ErrEarlierRelease
-	}
 	if err != nil {
 		l.fail(err)
 		return
@@ -143,7 +134,7 @@ func (l *clientLink) run() {
 	n.Host.Protect(l.peer, tag)
 	defer n.Host.Unprotect(l.peer, tag)
 	l.stream = stream
-	l.writer = link.NewWriter(observedStream{stream, &l.writing}, writerConfig(l.dialer.node, stream, MaxRequest))
+	l.writer = link.NewWriter(stream, writerConfig(l.dialer.node, MaxRequest))
 	l.handshake = handshake.Context{Purpose: proofPurpose, Network: n.Network, Initiator: n.ID(), Acceptor: l.peer, NonceI: handshake.NewNonce()}
 	l.writer.Control(header{kind: frameHello}.with(&control{nonce: l.handshake.NonceI}))
 
@@ -168,24 +159,11 @@ func (l *clientLink) run() {
 	}
 }
 
-// observedStream sets a flag during each write.
-type observedStream struct {
-	link.Stream
-	writing *atomic.Bool
-}
-
-func (s observedStream) Write(p []byte) (int, error) {
-	s.writing.Store(true)
-	defer s.writing.Store(false)
-	return s.Stream.Write(p)
-}
-
 // Read reads from the stream and records that the member has sent something.
 func (l *clientLink) Read(p []byte) (int, error) {
 	n, err := l.stream.Read(p)
 	if n > 0 {
 		l.heard.Store(true)
-		l.reading.Store(true)
 		if l.silent.Load() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -206,7 +184,6 @@ func (l *clientLink) read() error {
 		if err != nil {
 			return err
 		}
-		l.reading.Store(false)
 		if isLarge(frame) {
 			l.setReceiving(frame, false)
 		}

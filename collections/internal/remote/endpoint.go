@@ -57,7 +57,7 @@ func (e *Endpoint) Announce() {
 	state.Delay.Transferring = false // no heartbeat may follow to end it
 	for s := range e.sessions {
 		s.sendDelay(state.Delay)
-		m := &control{state: state.forPeer(s.link.stream.PeerVersions())}
+		m := &control{state: state}
 		s.link.writer.Control(header{kind: frameState, session: s.id}.with(m))
 	}
 }
@@ -81,7 +81,7 @@ func (e *Endpoint) accept(s *serverSession, p proofs) {
 		s.accepted.Store(true)
 		state := e.state()
 		s.sendDelay(state.Delay)
-		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: state.forPeer(s.link.stream.PeerVersions())}))
+		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: state}))
 	}
 	e.mu.Unlock()
 	if draining {

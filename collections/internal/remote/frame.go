@@ -76,8 +76,7 @@ const (
 	numClasses
 )
 
-// ReasonLagging is the Reason of a member that is online but stays behind its peers. The text is part of the protocol. Clients of
-// earlier releases ignore the reason of an online member.
+// ReasonLagging is the Reason of a member that is online but stays behind its peers. The text is part of the protocol.
 const ReasonLagging = "lagging"
 
 // State is what a member reports about its replica.
@@ -89,15 +88,14 @@ type State struct {
 	HasData      bool
 	Deduplicates bool
 	// Time is the group's time in Unix nanoseconds, or zero if it is unknown.
-	Time int64
-	// Restore is zero if the member runs a release before transport.VersionFormat6.
+	Time    int64
 	Restore RestorePoint
 	// Delay is the delay between the member and its quorum. It is sent in a frameDelay; clients use [Session.Delay].
 	Delay grouphealth.Delay
 }
 
 // delayReport is the body of a frameDelay. Transferring also covers the session's own frames, and is valid until the next
-// heartbeat. RoundTrip includes QuorumSync, so that clients of earlier releases also wait for slow disks. It omits the rest of Sync,
+// heartbeat. RoundTrip includes QuorumSync, so that clients also wait for slow disks. It omits the rest of Sync,
 // because a client should leave a member whose own disk is slow.
 type delayReport grouphealth.Delay
 
@@ -117,14 +115,6 @@ type RestorePoint struct {
 
 // Lagging reports whether the member is online but stays behind its peers.
 func (s State) Lagging() bool { return s.Online && s.Reason == ReasonLagging }
-
-// forPeer returns the state without the fields that a peer cannot decode.
-func (s State) forPeer(v transport.Versions) State {
-	if v.Max < transport.VersionFormat6 {
-		s.Restore = RestorePoint{}
-	}
-	return s
-}
 
 func (s *State) fields(c *wirefmt.Coder) {
 	c.Bool(&s.Online)

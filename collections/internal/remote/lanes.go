@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -29,13 +28,8 @@ func newLanes(w *link.Writer, session uint64) lanes {
 }
 
 // writerConfig returns the configuration for either side of a link.
-func writerConfig(n *node.Node, s transport.Stream, maxFrame int) link.WriterConfig {
-	return link.WriterConfig{MaxFrame: maxFrame, SharedBacklog: n.MemoryLimit.Buffer(link.DefaultSharedBacklog), Coalesce: true, Split: supportsLanes(s)}
-}
-
-// supportsLanes reports whether the peer supports fragments, frameDelay and frameWithdraw.
-func supportsLanes(s transport.Stream) bool {
-	return s.PeerVersions().Max >= transport.VersionFragments
+func writerConfig(n *node.Node, maxFrame int) link.WriterConfig {
+	return link.WriterConfig{MaxFrame: maxFrame, SharedBacklog: n.MemoryLimit.Buffer(link.DefaultSharedBacklog), Coalesce: true, Split: true}
 }
 
 // isLarge reports whether a frame belongs in the large lane. Other frames are never split.

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,28 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
-
-// versionedHost makes all peers appear to have one protocol version.
-type versionedHost struct {
-	transport.Host
-	version uint8
-}
-
-func (h versionedHost) Open(ctx context.Context, peer id.PeerID, protocol string) (transport.Stream, error) {
-	s, err := h.Host.Open(ctx, peer, protocol)
-	return versionedStream{s, h.version}, err
-}
-
-type versionedStream struct {
-	transport.Stream
-	version uint8
-}
-
-func (s versionedStream) PeerVersions() transport.Versions { return transport.Versions{Max: s.version} }
 
 const bulkSize = 1 << 20
 
@@ -49,7 +29,7 @@ func serveBulk(ctx context.Context, request []byte, send func(wirefmt.Message) e
 }
 
 // withSlowSession runs a test with a session to serveBulk at 1 Mbit/s. The member reports the given delay to its quorum.
-func withSlowSession(t *testing.T, version uint8, delay grouphealth.Delay, do func(*testing.T, *Session, *Metrics)) {
+func withSlowSession(t *testing.T, delay grouphealth.Delay, do func(*testing.T, *Session, *Metrics)) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 125_000}))
 		net.DiscoverAll(t.Context())
@@ -57,8 +37,8 @@ func withSlowSession(t *testing.T, version uint8, delay grouphealth.Delay, do fu
 		e := NewEndpoint(NewGuard(member.Disc, testAccess, member.Logger), serveBulk, func() State { return State{Online: true, Delay: delay} }, m)
 		defer e.Close(0)
 		srv := &server{node: member, lookup: func(id.ID) *Endpoint { return e }}
-		member.Host.Handle(protocolClients, func(s transport.Stream) { srv.serveLink(versionedStream{s, version}) })
-		dialer := NewDialer(&node.Node{Host: versionedHost{client.Host, version}, Config: client.Config})
+		member.Host.Handle(protocolClients, srv.serveLink)
+		dialer := NewDialer(&node.Node{Host: client.Host, Config: client.Config})
 		defer dialer.Close()
 		guard := NewGuard(client.Disc, testAccess, client.Logger)
 		defer guard.Close()
@@ -91,26 +71,22 @@ func stalls(t *testing.T, s *Session, request payload, timeout time.Duration) (s
 }
 
 func TestTransferIsNotAStall(t *testing.T) {
-	for _, version := range []uint8{transport.VersionFragments - 1, transport.VersionFragments} {
-		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
-			withSlowSession(t, version, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
-				if stalls(t, s, make(payload, bulkSize), time.Minute) {
-					t.Error("an upload stalled the session")
-				}
-				if stalls(t, s, payload("download"), time.Minute) {
-					t.Error("a download stalled the session")
-				}
-				if !stalls(t, s, payload("hang"), 3*time.Second) {
-					t.Error("a call without a response did not stall the session")
-				}
-			})
-		})
-	}
+	withSlowSession(t, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
+		if stalls(t, s, make(payload, bulkSize), time.Minute) {
+			t.Error("an upload stalled the session")
+		}
+		if stalls(t, s, payload("download"), time.Minute) {
+			t.Error("a download stalled the session")
+		}
+		if !stalls(t, s, payload("hang"), 3*time.Second) {
+			t.Error("a call without a response did not stall the session")
+		}
+	})
 }
 
 func TestSlowQuorumIsNotAStall(t *testing.T) {
 	for _, delay := range []grouphealth.Delay{{RoundTrip: time.Second}, {Transferring: true}} {
-		withSlowSession(t, transport.VersionFragments, delay, func(t *testing.T, s *Session, _ *Metrics) {
+		withSlowSession(t, delay, func(t *testing.T, s *Session, _ *Metrics) {
 			if stalls(t, s, payload("hang"), 4*time.Second) {
 				t.Errorf("the session stalled despite %+v", delay)
 			}
@@ -119,7 +95,7 @@ func TestSlowQuorumIsNotAStall(t *testing.T) {
 }
 
 func TestSmallCallOvertakesBulkData(t *testing.T) {
-	withSlowSession(t, transport.VersionFragments, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
+	withSlowSession(t, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
 		for _, request := range []payload{make(payload, bulkSize), payload("download"), payload("stream")} {
 			var bulk sync.WaitGroup
 			bulk.Go(func() {
@@ -144,7 +120,7 @@ func TestSmallCallOvertakesBulkData(t *testing.T) {
 
 // A canceled write must not overwrite a later write that has overtaken it.
 func TestMemberIgnoresWithdrawnRequest(t *testing.T) {
-	withSlowSession(t, transport.VersionFragments, grouphealth.Delay{}, func(t *testing.T, s *Session, m *Metrics) {
+	withSlowSession(t, grouphealth.Delay{}, func(t *testing.T, s *Session, m *Metrics) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		s.Call(ctx, nil, Quorum, make(payload, bulkSize), nil)

@@ -130,7 +130,7 @@ func (s *server) serveLink(stream transport.Stream) {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &serverLink{
 		server: s, stream: stream, ctx: ctx, work: make(chan *serverCall),
-		writer:   link.NewWriter(stream, writerConfig(s.node, stream, MaxResponse)),
+		writer:   link.NewWriter(stream, writerConfig(s.node, MaxResponse)),
 		sessions: make(map[uint64]*serverSession), calls: make(map[uint64]*serverCall), withdrawn: make(map[uint64]uint64),
 		handshake: handshake.Context{
 			Purpose: proofPurpose, Network: s.node.Network, Initiator: stream.Peer(), Acceptor: s.node.ID(), NonceA: handshake.NewNonce(),
@@ -201,10 +201,8 @@ func (l *serverLink) reportDelays() (transferring bool) {
 }
 
 func (s *serverSession) sendDelay(d grouphealth.Delay) {
-	if supportsLanes(s.link.stream) {
-		d.RoundTrip = min(d.RoundTrip+d.QuorumSync, maxRoundTrip)
-		s.link.writer.TryAppend(header{kind: frameDelay, session: s.id}.with((*delayReport)(&d)))
-	}
+	d.RoundTrip = min(d.RoundTrip+d.QuorumSync, maxRoundTrip)
+	s.link.writer.TryAppend(header{kind: frameDelay, session: s.id}.with((*delayReport)(&d)))
 }
 
 // setReceiving records whether the frame that starts with prefix is incomplete.

@@ -83,11 +83,8 @@ type Session struct {
 	closing bool
 }
 
-// Version returns the latest protocol version of the member.
-func (s *Session) Version() uint8 { return s.link.stream.PeerVersions().Max }
-
-// Open opens a session to a member. The error is a *[DeniedError] if either side does not accept the other, and
-// [ErrEarlierRelease] if the member does not serve clients. The caller must close the session.
+// Open opens a session to a member. The error is a *[DeniedError] if either side does not accept the other.
+// The caller must close the session.
 func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout(d.node.Host, peer))
 	defer cancel()
@@ -125,9 +122,6 @@ func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Sess
 		l.mu.Lock()
 		l.lastID++
 		s.id, s.lanes = l.lastID, newLanes(l.writer, l.lastID)
-		if !supportsLanes(l.stream) { // requests must stay in order without frameWithdraw
-			s.lanes.large = s.lanes.small
-		}
 		l.sessions[s.id] = s
 		l.mu.Unlock()
 		l.writer.Control(header{kind: frameOpen, session: s.id}.with(&control{group: access.Group, proofs: prove(&l.handshake, access, handshake.Initiator)}))
@@ -154,8 +148,7 @@ func (s *Session) Health() Health {
 	return h
 }
 
-// Delay returns the delay between the client and the quorum. It omits the links between the members if the member runs a
-// release before transport.VersionFragments. RoundTrip includes the sync latency of the quorum.
+// Delay returns the delay between the client and the quorum. RoundTrip includes the sync latency of the quorum.
 func (s *Session) Delay() grouphealth.Delay {
 	l := s.link
 	rtt, _ := l.dialer.node.Host.RTT(l.peer)
@@ -167,9 +160,6 @@ func (s *Session) Delay() grouphealth.Delay {
 // transferringLocked reports whether calls may be waiting for data that is crossing a link. That is rare on a fast link.
 func (s *Session) transferringLocked() bool {
 	l := s.link
-	if !supportsLanes(l.stream) { // a frame of any session delays all sessions
-		return l.reading.Load() || l.writing.Load()
-	}
 	return s.receiving || s.reported.Transferring && s.reportedAt == l.heartbeats.Load() || s.lanes.backlogged()
 }
 
@@ -394,7 +384,7 @@ func (s *Session) cancel(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.calls[c.id] == c {
-		if c.lane.Backlogged() && supportsLanes(l.stream) {
+		if c.lane.Backlogged() {
 			l.writer.Control(header{kind: frameWithdraw, call: c.id, session: s.id}.with(nil))
 		}
 		c.lane.Control(header{kind: frameCancel, call: c.id}.with(nil))

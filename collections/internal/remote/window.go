@@ -3,7 +3,6 @@ package remote
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/flow"
 )
 
@@ -19,25 +18,22 @@ const (
 	minDistance = 5 * time.Millisecond
 )
 
-// ReadsAhead reports whether the member is distant, and can send the batches of a loop as chunks.
+// ReadsAhead reports whether the member is so distant that it should send the batches of a loop as chunks.
 func (s *Session) ReadsAhead() bool {
 	rtt, _ := s.link.rtt()
-	return rtt >= minDistance && s.Version() >= transport.VersionWindows
+	return rtt >= minDistance
 }
 
 func (l *clientLink) rtt() (time.Duration, bool) { return l.dialer.node.Host.RTT(l.peer) }
 
 // chunkWindow is the client's side of the flow control of one call. It is owned by the caller.
 type chunkWindow struct {
-	flow  *flow.Window // nil if the member cannot use a larger window
-	extra int          // chunks that the member may send in addition to window
+	flow  *flow.Window
+	extra int // chunks that the member may send in addition to window
 }
 
 // newChunkWindow returns the window for a call with chunks. The caller must close its flow.
 func (s *Session) newChunkWindow() chunkWindow {
-	if s.Version() < transport.VersionWindows {
-		return chunkWindow{}
-	}
 	return chunkWindow{flow: s.link.dialer.node.Windows.NewWindow(s.link.rtt)}
 }
 

@@ -77,18 +77,6 @@ func CommandFormat(src []byte, floor Format) Format {
 	return indicated
 }
 
-// SnapshotFormat returns the format that a release must support to read a snapshot that starts with the given bytes.
-func SnapshotFormat(prefix []byte) Format {
-	switch {
-	case len(prefix) < 2:
-		return 0
-	case prefix[0] == snapshotWithFormat:
-		return Format(prefix[1])
-	default:
-		return ImpliedFormat(prefix[0] == snapshotManaged, prefix[0] == snapshotDeduplicated)
-	}
-}
-
 // raiseFormat converts the state to a higher format.
 func (r *Replica) raiseFormat(f Format) {
 	if r.dedup == nil {

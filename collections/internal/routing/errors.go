@@ -8,9 +8,8 @@ import (
 
 // Reasons why a client has no usable member. Package collections documents them.
 var (
-	ErrNoMember           = errors.New("no member is reachable")
-	ErrAccessDenied       = errors.New("access is denied")
-	ErrClientsUnsupported = errors.New("the members do not serve clients")
+	ErrNoMember     = errors.New("no member is reachable")
+	ErrAccessDenied = errors.New("access is denied")
 
 	errNoQuorum = errors.New("the collection is offline")
 )

@@ -380,18 +380,15 @@ func (r *selector) diagnose(now time.Time) (problem error, final bool) {
 	var worst *routeError
 	var worstPeer id.PeerID
 	rank := func(e *routeError) int {
-		return slices.Index([]error{ErrNoMember, ErrClientsUnsupported, ErrAccessDenied}, e.kind)
+		return slices.Index([]error{ErrNoMember, ErrAccessDenied}, e.kind)
 	}
-	undecided := false
 	for peer, c := range r.candidates {
 		e := &routeError{kind: ErrNoMember, detail: fmt.Sprintf("%s: %v", r.Node.Disc.Describe(peer), c.err), transient: r.everOnline}
 		switch _, denied := errors.AsType[*remote.DeniedError](c.err); {
 		case c.err == nil:
-			undecided, e.detail = true, r.Node.Disc.Describe(peer)+" has not responded yet"
+			e.detail = r.Node.Disc.Describe(peer) + " has not responded yet"
 		case denied:
 			e.kind = ErrAccessDenied
-		case errors.Is(c.err, remote.ErrEarlierRelease):
-			e.kind = ErrClientsUnsupported
 		}
 		if worst == nil || cmp.Or(cmp.Compare(rank(e), rank(worst)), peer.Compare(worstPeer)) > 0 {
 			worst, worstPeer = e, peer
@@ -401,5 +398,5 @@ func (r *selector) diagnose(now time.Time) (problem error, final bool) {
 		return nil, false
 	}
 	settled := !r.searchingSince.IsZero() && now.Sub(r.searchingSince) >= max(verdictDelay, time.Duration(r.openTime.Load()))
-	return worst, worst.kind != ErrNoMember && settled || worst.kind == ErrClientsUnsupported && !undecided
+	return worst, worst.kind != ErrNoMember && settled
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -179,27 +178,6 @@ func TestInterruptedOnlineRestoreKeepsWrites(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestCanceledOnlineRestoreOnEarlierRelease(t *testing.T) {
-	onlineSimulate(t, 1, func(l *onlineLab) {
-		l.addNode(1, l.newStore(), func(c *node.Config) error {
-			open := c.NewHost
-			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Versions = transport.Versions{Min: 1, Max: transport.VersionStagedRestore - 1}
-				return open(cfg)
-			}
-			return nil
-		})
-		proceed := make(chan struct{})
-		r := l.start(l.holdUntil(proceed))
-		r.await("joined")
-		r.cancel()
-		close(proceed)
-		if err := r.wait(); !errors.Is(err, metastore.ErrRestoreUnfinished) || !l.exists() {
-			l.t.Errorf("the restore returned %v, and the log exists: %v", err, l.exists())
-		}
-	})
 }
 
 func TestCollectionCreatedDuringOnlineRestore(t *testing.T) {

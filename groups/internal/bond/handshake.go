@@ -8,7 +8,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
@@ -67,12 +66,6 @@ func (m *Mesh) onHello(x *mux, f helloFrame) {
 
 // sendProofLocked responds to the hello of a peer whose tickets are accepted.
 func (m *Mesh) sendProofLocked(l *localGroup, x *mux, f helloFrame) {
-	if m.env.ObserveVersion != nil {
-		m.env.ObserveVersion(x.Peer, x.Stream.PeerVersions().Max)
-	}
-	if !m.checkVersionLocked(l, x) { // before the proof, so that the peer never considers the bond established
-		return
-	}
 	b := x.bonds[l.Group]
 	if b != nil && b.isUp.Load() {
 		// The stream is ordered, so a new hello follows all frames of the old bond: the peer has restarted the bond.
@@ -126,31 +119,6 @@ func (c *GroupConfig) checkCommands(theirs Commands) error {
 	default:
 		return fmt.Errorf("commands are %q with schema %s here and %q with schema %s there",
 			c.Codec, c.Fingerprint.Short(), theirs.Codec, theirs.Fingerprint.Short())
-	}
-}
-
-// checkVersionLocked reports whether the group accepts the peer's release, and rejects the peer if it does not. All
-// releases treat the code as permanent, so the peer shows the reason and does not bootstrap a second history.
-func (m *Mesh) checkVersionLocked(l *localGroup, x *mux) bool {
-	if l.CheckVersion == nil {
-		return true
-	}
-	err := l.CheckVersion(x.Stream.PeerVersions())
-	if err != nil {
-		m.rejectLocked(l, x, link.CodeGroupInvalidHandshake, err.Error())
-	}
-	return err == nil
-}
-
-// recheckVersionsLocked closes the bonds whose groups have stopped accepting the peer's release since the handshake.
-func (m *Mesh) recheckVersionsLocked(x *mux) {
-	if x.Stream.PeerVersions().Max >= transport.SupportedVersions.Max {
-		return
-	}
-	for _, b := range x.bonds {
-		if b.isUp.Load() {
-			m.checkVersionLocked(b.group, x)
-		}
 	}
 }
 

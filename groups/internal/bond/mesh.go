@@ -32,8 +32,6 @@ type Env struct {
 	Logger    *slog.Logger
 	Pulses    PulseCounters
 	Memory    memory.Limit // sizes the send buffers
-	// ObserveVersion receives the latest protocol version of the peer in each handshake. It may be nil, and must not block.
-	ObserveVersion func(id.PeerID, uint8)
 }
 
 const reconcileInterval = 250 * time.Millisecond
@@ -281,7 +279,6 @@ func (m *Mesh) reconcile(now time.Time, update bool) {
 	}
 	for x := range m.links.All() {
 		m.expireHandshakesLocked(x, now)
-		m.recheckVersionsLocked(x)
 		if len(x.bonds) > 0 {
 			m.links.Keep(x.Peer, now)
 		}

@@ -31,9 +31,8 @@ var testNetwork = id.Of("bond test")
 type world struct {
 	*testing.T
 	*simnet.Fabric
-	pulses   PulseCounters
-	wrap     func(transport.Host) transport.Host // if not nil, wraps the hosts of new nodes
-	versions transport.Versions                  // protocol versions of new nodes; zero selects the default
+	pulses PulseCounters
+	wrap   func(transport.Host) transport.Host // if not nil, wraps the hosts of new nodes
 
 	mu      sync.Mutex // guards all following fields
 	entries map[id.ID][]discovery.PeerInfo
@@ -67,7 +66,7 @@ func (w *world) node() *testNode {
 		if n := len(w.nodes); n > 0 && id.PeerIDOf(key).Compare(w.nodes[n-1].host.ID()) < 0 {
 			continue
 		}
-		h, err := w.NewHost(transport.Config{Network: testNetwork, Key: key, Versions: w.versions})
+		h, err := w.NewHost(transport.Config{Network: testNetwork, Key: key})
 		if err != nil {
 			w.Fatal(err)
 		}

@@ -30,7 +30,8 @@ type disk struct {
 	stall                // lack of progress of the local disk
 	lastSeq uint64       // sequence number of the last batch that needs confirmation, or zero
 	waiters []syncWaiter // oldest first
-	guard   formatGuard
+	// guardedFormat is the format in the guard of the log, or zero; see formatguard.go.
+	guardedFormat uint8
 
 	timed     stall  // age of the write that is being timed; one write is timed at a time
 	timedSeq  uint64 // its sequence number

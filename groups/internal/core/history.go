@@ -191,7 +191,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	// Write a single batch, so that a crash leaves either the old history or the new one. Peers leave the old history
 	// when they learn of the new one, so it is announced only once it is durable.
 	b := logstore.Batch{Begin: start, State: state, Entries: entries, Record: r.record()}
-	r.disk.addGuard(&b, &r.snapshots)
+	r.disk.addGuard(&b)
 	seq, ok := r.disk.submit(b)
 	if !ok {
 		return

@@ -158,12 +158,9 @@ func (ms *markers) exceeds(entries uint64, logged int64) bool {
 	return entries > uint64(ms.cfg.MaxLogEntries) || ms.r.snapshots.loggedBytes-logged > ms.cfg.MaxLogBytes/2
 }
 
-// interval returns the minimum time between two markers. It is short while large commands fill the log quickly, and
-// after a change of format, because a closing member waits for the snapshot.
+// interval returns the minimum time between two markers. It is short while large commands fill the log quickly.
 func (ms *markers) interval() time.Duration {
-	formatChanged := ms.r.disk.guarded() && ms.machineWantsSnapshot()
-	fillsQuickly := ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable()
-	if formatChanged || fillsQuickly {
+	if ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable() {
 		return ms.cfg.Tick
 	}
 	return markerInterval

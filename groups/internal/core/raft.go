@@ -147,7 +147,7 @@ func (r *Replica) persist(m *raftpb.Message) {
 	}
 	b.Entries = m.Entries
 	r.early.onAppend(m.Entries)
-	r.disk.addGuard(&b, &r.snapshots)
+	r.disk.addGuard(&b)
 	seq, ok := r.disk.submit(b)
 	if !ok {
 		return

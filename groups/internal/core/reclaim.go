@@ -58,10 +58,9 @@ func (r *Replica) Purge(now time.Duration) {
 // enabled reports whether the log is on disk and may be compacted.
 func (rc *reclaimer) enabled() bool { return rc.r.snapshots.persistent && rc.r.compactor.enabled() }
 
-// mustReplaceLog reports whether a snapshot must replace entries whatever the size of the log: a purge is requested or in progress,
-// or the format guard waits for a snapshot in the new format.
+// mustReplaceLog reports whether a snapshot must replace entries whatever the size of the log: a purge is requested or in progress.
 func (rc *reclaimer) mustReplaceLog() bool {
-	return rc.requested || rc.purge != (purge{}) || rc.r.disk.guarded()
+	return rc.requested || rc.purge != (purge{})
 }
 
 // idle reports whether the reclaimer needs no ticks. Unlike tick, it ignores LogShare, because the log of an idle group does not
@@ -129,8 +128,7 @@ func (rc *reclaimer) advancePurge(first, last uint64) {
 	}
 }
 
-// needsSnapshot reports whether the format guard, the purge or the share needs a newer snapshot than those that exist or are
-// being written.
+// needsSnapshot reports whether the purge or the share needs a newer snapshot than those that exist or are being written.
 func (rc *reclaimer) needsSnapshot(first, last uint64) bool {
 	var newest snapshot
 	for _, sn := range rc.r.snapshots.all {
@@ -142,9 +140,6 @@ func (rc *reclaimer) needsSnapshot(first, last uint64) bool {
 		}
 	}
 	canAdvance := newest.index < rc.delivered // otherwise another snapshot would cover the same entries
-	if rc.r.disk.guarded() && canAdvance {
-		return true
-	}
 	// A purge needs a snapshot that was taken after its start and covers its entries, which must be delivered first.
 	p := rc.purge
 	coversPurge := newest.id > p.snapshot && newest.index >= p.index

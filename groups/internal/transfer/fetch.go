@@ -51,7 +51,6 @@ type Prepared struct {
 	staged   bool   // the snapshot is only in the store, and state is nil
 	manifest *snap.Manifest
 	raw      []byte     // encoded manifest
-	prefix   []byte     // see Snapshots.Prefix
 	set      *parts.Set // parts of the state; nil if the state machine does not support parts
 }
 
@@ -168,7 +167,7 @@ func (s *Snapshots) Install(p *Prepared, user core.Index) error {
 // adopt registers a fetched and stored snapshot, and opens it in the background so that it can be served.
 func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 	x := &snapshot{
-		marker: marker, name: p.name, cancel: func() {}, stored: true, prefix: p.prefix,
+		marker: marker, name: p.name, cancel: func() {}, stored: true,
 		root: p.request.Root, manifest: p.manifest, raw: p.raw, parts: p.set.Clone(),
 		readers: 1, // the call below
 	}

@@ -83,8 +83,8 @@ func TestUnopenedSnapshotStaysRegistered(t *testing.T) {
 		}
 		b.snapshots.Prepared(&core.Install{Fetch: 5, Marker: 1})
 		b.snapshots.Wait()
-		if _, status := b.snapshots.open(root); status != snap.StatusNotFound || string(b.snapshots.Prefix(1)) != "state" {
-			t.Errorf("status %v, prefix %q", status, b.snapshots.Prefix(1))
+		if _, status := b.snapshots.open(root); status != snap.StatusNotFound {
+			t.Errorf("status %v", status)
 		}
 		b.snapshots.Drop(1)
 		b.snapshots.Wait()

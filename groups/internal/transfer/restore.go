@@ -71,7 +71,6 @@ func (f *fetch) pump(feed <-chan []byte, w *io.PipeWriter) error {
 			f.staged = true
 			w.CloseWithError(errStaged)
 		}
-		f.prefix = extendPrefix(f.prefix, chunk)
 		if _, err := out.Write(chunk); err != nil {
 			return err
 		}

@@ -19,8 +19,7 @@ type snapshot struct {
 
 	// The following fields are set once the snapshot is written. Either data or view is set, except while
 	// adopt opens the snapshot and if that fails.
-	stored   bool   // the store has an image with this name
-	prefix   []byte // see Prefix
+	stored   bool // the store has an image with this name
 	root     id.ID
 	manifest *snap.Manifest
 	raw      []byte // encoded manifest
@@ -187,31 +186,4 @@ func (r *reader) close() {
 	r.snapshots.mu.Lock()
 	defer r.snapshots.mu.Unlock()
 	r.snapshots.releaseLocked(r.snapshot)
-}
-
-// prefixSize is the number of bytes that identify the format of a state.
-const prefixSize = 8
-
-// Prefix returns the first bytes of the state in the stored snapshot with a marker. The result is empty if they are not
-// available. It does not read from the store.
-func (s *Snapshots) Prefix(marker uint64) []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	x := s.byMarker[marker]
-	if x == nil || !x.stored {
-		return nil
-	}
-	return x.prefix
-}
-
-// readPrefix returns as much of the prefix of an image as is readable.
-func readPrefix(data logstore.Image) []byte {
-	buf := make([]byte, prefixSize)
-	n, _ := data.ReadAt(buf, 0)
-	return buf[:n]
-}
-
-// extendPrefix appends the next bytes of a state to its prefix, until the prefix is complete.
-func extendPrefix(prefix, next []byte) []byte {
-	return append(prefix, next[:min(len(next), prefixSize-len(prefix))]...)
 }

@@ -183,7 +183,7 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, table *par
 	if saved != nil {
 		for _, x := range saved.all {
 			x.parts = s.partsIn(x.manifest)
-			x.stored, x.prefix = true, readPrefix(x.data)
+			x.stored = true
 			s.add(x)
 		}
 		saved.all, s.corrupt = nil, saved.corrupt

@@ -111,22 +111,20 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 		return false, context.Canceled
 	}
 	x.root, x.manifest, x.raw, x.data, x.view = snap.RootOf(raw), manifest, raw, data, view
-	x.stored, x.prefix, x.parts = data != nil, out.prefix, set.Clone()
+	x.stored, x.parts = data != nil, set.Clone()
 	return view != nil, nil
 }
 
 // boundedWriter writes a snapshot until it exceeds a limit, and then discards all of it.
 type boundedWriter struct {
-	to     logstore.ImageWriter
-	limit  int    // in bytes; zero means no limit
-	size   int    // bytes written so far
-	full   bool   // whether size has exceeded limit
-	prefix []byte // see Snapshots.Prefix
+	to    logstore.ImageWriter
+	limit int  // in bytes; zero means no limit
+	size  int  // bytes written so far
+	full  bool // whether size has exceeded limit
 }
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	w.size += len(p)
-	w.prefix = extendPrefix(w.prefix, p)
 	w.full = w.full || w.limit > 0 && w.size > w.limit
 	if w.full {
 		w.to.Abort()

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -62,19 +60,14 @@ func TypedClient(kind string, values clientopt.Values) ClientOpener {
 	})
 }
 
-// Conn is a client that also works with members of earlier releases, which do not serve clients. For such members, it
-// opens an observer replica on this node, which the client then uses. A Conn is safe for concurrent use.
+// Conn is a client together with the replica that its options may require. It is safe for concurrent use.
 type Conn struct {
 	Client
 
-	net  *mosaik.Network
-	kind *Kind
-	name string
-	opts []collections.Option
-
-	mu      sync.Mutex // guards the following fields
-	replica Handle     // nil unless the Conn has opened one
-	closed  bool
+	net     *mosaik.Network
+	name    string
+	opts    []collections.Option
+	replica Handle // nil unless the options require one
 }
 
 // Connect opens a collection without waiting for its members. Call [Conn.Online] before the client's methods. If opts has
@@ -84,9 +77,9 @@ func (k *Kind) Connect(net *mosaik.Network, name string, opts ...collections.Opt
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{Client: client, net: net, kind: k, name: name, opts: opts}
+	c := &Conn{Client: client, net: net, name: name, opts: opts}
 	if clientopt.NeedsReplica(opts) {
-		if _, err := c.openReplica(); err != nil {
+		if c.replica, err = k.Replica(net, name, opts...); err != nil {
 			_ = client.Close()
 			return nil, err
 		}
@@ -95,38 +88,7 @@ func (k *Kind) Connect(net *mosaik.Network, name string, opts ...collections.Opt
 }
 
 // Online waits until a member that reaches a quorum serves the client. It fails if ctx is done or access is denied.
-func (c *Conn) Online(ctx context.Context) error {
-	for {
-		err := c.When().Online(ctx)
-		if !errors.Is(err, collections.ErrClientsUnsupported) || ctx.Err() != nil {
-			return err
-		}
-		replica, err := c.openReplica()
-		if err == nil {
-			err = replica.When().Online(ctx)
-		}
-		if err != nil {
-			return err
-		}
-		time.Sleep(replicaDelay)
-	}
-}
-
-// replicaDelay gives a client time to find a replica that has come online.
-const replicaDelay = time.Millisecond
-
-// openReplica returns the replica, and opens it if necessary.
-func (c *Conn) openReplica() (_ Handle, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.closed:
-		return nil, collections.ErrClosed
-	case c.replica == nil:
-		c.replica, err = c.kind.Replica(c.net, c.name, c.opts...)
-	}
-	return c.replica, err
-}
+func (c *Conn) Online(ctx context.Context) error { return c.When().Online(ctx) }
 
 // DeclareTypes declares the types of a [TypedClient]. It is not an error if the collection has other types by then.
 func (c *Conn) DeclareTypes(ctx context.Context, typed ClientOpener) error {
@@ -143,13 +105,9 @@ func (c *Conn) DeclareTypes(ctx context.Context, typed ClientOpener) error {
 
 // Close closes the client and the replica.
 func (c *Conn) Close() error {
-	c.mu.Lock()
-	c.closed = true
-	replica := c.replica
-	c.mu.Unlock()
 	err := c.Client.Close()
-	if replica != nil {
-		err = errors.Join(err, replica.Close())
+	if c.replica != nil {
+		err = errors.Join(err, c.replica.Close())
 	}
 	return err
 }

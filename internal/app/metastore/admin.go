@@ -149,9 +149,6 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 		return d, err
 	}
 	m, err := s.write(ctx)
-	if err == nil {
-		err = s.checkSupported(ctx, config)
-	}
 	if err != nil {
 		return d, err
 	}
@@ -194,9 +191,6 @@ func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definiti
 	m, r, err := s.openForChange(ctx, key)
 	if err == nil && r.State == stateCreating { // the creation may clear the collection, so it must be applied alone
 		_, err = s.awaitDefinition(ctx, m, key, r.Revision)
-	}
-	if err == nil {
-		err = s.checkSupported(ctx, change)
 	}
 	if err == nil {
 		change, err = s.withCurrentRetention(ctx, key, &r, change)

@@ -15,8 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -55,28 +53,6 @@ func (s *Store) storageNodes() (peers []id.PeerID) {
 		peers = append(peers, s.net.ID())
 	}
 	return peers
-}
-
-// checkSupported returns an error that wraps [ErrInvalid] if a storage node would apply the settings without their policy for
-// results, because it runs an earlier release.
-func (s *Store) checkSupported(ctx context.Context, c Config) error {
-	if p := valueOf(c.Policy); p.ResultTTL == nil && p.MaxResultBytes == nil {
-		return nil
-	}
-	for _, peer := range s.storageNodes() {
-		if s.predates(ctx, peer, transport.VersionFormat6) {
-			return invalidf("the node %s runs an earlier release, which cannot keep results; upgrade it first", s.net.Discovery().Describe(peer))
-		}
-	}
-	return nil
-}
-
-// predates reports whether a peer is known to have an earlier protocol version than the given one.
-func (s *Store) predates(ctx context.Context, peer id.PeerID, version uint8) bool {
-	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, statusTimeout)
-	defer cancel()
-	latest, err := node.Of(s.net).VersionOf(ctx, peer)
-	return err == nil && latest < version
 }
 
 // awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist. If

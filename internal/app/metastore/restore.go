@@ -103,7 +103,7 @@ func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause 
 	r, _ := m.Get(key.mapKey())
 	switch kept := r.Epoch == epoch && r.exists(); {
 	case cause != nil && kept:
-		return Definition{}, fmt.Errorf("%w; %w, and a program or a node of an earlier release already uses the collection", cause, ErrRestoreUnfinished)
+		return Definition{}, fmt.Errorf("%w; %w, and a program already uses the collection", cause, ErrRestoreUnfinished)
 	case cause != nil:
 		s.awaitClosed(ctx, m, key)
 		return Definition{}, cause
@@ -117,7 +117,7 @@ func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause 
 
 // checkRestore discards what an interrupted restore has staged, and fails if the collection cannot be restored. history is the
 // history in the scratch store, or empty. resume reports, even with an error, that the collection may be in use with that history:
-// programs and storage nodes of earlier releases do not wait for the commit.
+// programs with a replica do not wait for the commit.
 func (s *Store) checkRestore(ctx context.Context, key Key, history string) (resume bool, err error) {
 	hasOtherHistory := func(n status.Node) bool {
 		h := valueOf(groupIn(&n, s.groupOf(key))).History

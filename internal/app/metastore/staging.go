@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -21,7 +20,7 @@ import (
 // collection, but they do not bootstrap it, apply its definition or serve its clients. One transaction on the map then commits or
 // discards it, so neither step needs a quorum of the collection.
 //
-// Programs with a replica and storage nodes of earlier releases do not wait for the commit. Once such a peer has the state, it may
+// Programs with a replica do not wait for the commit. Once such a peer has the state, it may
 // acknowledge writes, so the restore is committed early.
 
 const (
@@ -102,7 +101,7 @@ func discardRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) er
 func (s *Store) mayHaveWrites(ctx context.Context, key Key) bool {
 	group, storageNodes := s.groupOf(key), s.storageNodes()
 	peers := slices.DeleteFunc(s.holders(group), func(p id.PeerID) bool {
-		return slices.Contains(storageNodes, p) && !s.predates(ctx, p, transport.VersionStagedRestore)
+		return slices.Contains(storageNodes, p)
 	})
 	statuses := s.statusOf(ctx, peers)
 	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
-// A node of an earlier release applies a staged definition, and serves the collection without a commit.
+// A collection whose definition a node has applied may have acknowledged writes.
 func TestAppliedRestoreIsNotDiscarded(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.addNodes(3)

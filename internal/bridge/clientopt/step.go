@@ -27,9 +27,6 @@ type Attempt interface {
 	BindStep(ctx context.Context, name string) (_ context.Context, key string, err error)
 	// ChangedKeys reports whether a step has returned the outcome of a write with other keys.
 	ChangedKeys() bool
-	// FormatPending reports whether ID or a step has failed because it needs a new format while a member with an unknown release
-	// is unreachable.
-	FormatPending() bool
 	// CountRepetition updates the metric for a step that the attempt has used for several equal writes.
 	CountRepetition()
 }

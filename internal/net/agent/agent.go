@@ -126,11 +126,6 @@ type Agent interface {
 	// and on Close.
 	UseAddressBook(b AddressBook)
 
-	// ObserveVersion records the latest protocol version of a peer that shares a group with this node. It does not block.
-	ObserveVersion(p id.PeerID, version uint8)
-	// LastVersion returns the recorded version, which an address book keeps across restarts, or zero if there is none.
-	LastVersion(p id.PeerID) uint8
-
 	// HasDuplicate reports whether another node uses this node's identity.
 	HasDuplicate() bool
 

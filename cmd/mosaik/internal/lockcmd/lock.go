@@ -178,7 +178,7 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 	if asClient {
 		lease, err = attempt(lock.openClient())
 	}
-	if !asClient || errors.Is(err, collections.ErrClientsUnsupported) || errors.Is(err, collections.ErrAccessDenied) {
+	if !asClient || errors.Is(err, collections.ErrAccessDenied) {
 		lease, err = attempt(lock.openReplica(flags.join))
 	}
 	switch {
