@@ -18,6 +18,7 @@
 //	v0.8          186397b8  7        steps, ephemeral entries
 //	v0.8-guard    186397b8  7        a format guard that no snapshot has replaced yet
 //	v0.9          b62b59ad  7, 8     digests of steps, updates of ephemeral entries
+//	v0.14         d4eec7ce  6        a declined write for an item, a write for a batch; see testdata/writers
 //
 // The archives that end in "-backups" have backups by the same commits instead of nodes.
 // The stores of format 1 (v0.1, 046b4a3) are tested in groups/logstore/pebble.
@@ -28,7 +29,8 @@
 //
 //  1. In a checkout of the release, write a program that uses each new command on the network "what was released", like the
 //     one in testdata/writers. Write each collection twice: once with the default retention, and once with a small
-//     groups.Retention and enough further writes to compact the log. End the second name with " in a snapshot".
+//     groups.Retention and enough further writes to compact the log.
+//     End the second name with " in a snapshot".
 //  2. Give leases, delays and TTLs a duration of 80 years, because the tests run in the virtual year 2040.
 //  3. Let the program print the sections and exit without closing its nodes. Save the output as NAME.txt, and pack the directories
 //     with "tar -czf NAME.tar.gz 0".

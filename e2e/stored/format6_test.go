@@ -168,3 +168,19 @@ func schedules(n *node, name string) section {
 		n.await("the resumed schedule enqueues a job", func() bool { return q.Has("sweep") })
 	}}
 }
+
+// declinedWrites opens a map with a write for the batch 1 to 2, and with a conditional write that was declined for the item "ann". The
+// item is completed, so that write must stay without effect although its condition is true now.
+func declinedWrites(n *node, name string) section {
+	l, m := openLog[string](n, name), openCounts(n, name)
+	return section{func() string { return entries(m) + sourcesInOrder(collect(m.Sources(n.ctx))) }, func() {
+		equal("the first number of the batch is a duplicate", must(m.Add(collections.WithSequence(n.ctx, "batch", 1), "batch", 1)).Duplicate, true)
+		workers := l.Workers("swap")
+		check(workers.Seek(n.ctx, collections.Oldest()))
+		job := found(workers.TakeLease(n.ctx, decades, time.Minute))
+		equal("the item", job.Item.Value, "ann")
+		_, err := m.CompareAndSwap(job.Identity.ExactlyOnce(n.ctx, "swap"), "ann", 1, 2)
+		failsWith("the declined write", err, collections.ErrSequenceForgotten)
+		equalLines(entries(m), "map[ann:1 batch:1 bob:2 first:1]")
+	}}
+}

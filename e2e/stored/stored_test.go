@@ -28,12 +28,13 @@ const inSnapshot = " in a snapshot"
 
 // archives has the openers of the archives that contain one node.
 var archives = map[string]map[string]opener{
-	"v0.2": format2,
-	"v0.3": format3,
-	"v0.4": format4,
-	"v0.7": format6,
-	"v0.8": format7,
-	"v0.9": format8,
+	"v0.2":  format2,
+	"v0.3":  format3,
+	"v0.4":  format4,
+	"v0.7":  format6,
+	"v0.8":  format7,
+	"v0.9":  format8,
+	"v0.14": {"declined": declinedWrites},
 }
 
 // readTexts returns the contents of an archive's sections by name, as the release has printed them.

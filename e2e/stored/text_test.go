@@ -107,6 +107,10 @@ func sources(n *node, h interface {
 }) string {
 	all := collect(h.Sources(n.ctx))
 	slices.SortFunc(all, func(a, b collections.Source) int { return strings.Compare(a.Name, b.Name) })
+	return sourcesInOrder(all)
+}
+
+func sourcesInOrder(all []collections.Source) string {
 	return lines(all, func(s collections.Source) string {
 		return fmt.Sprintf("source %q at %d, written %d", s.Name, s.Last, millis(s.Time))
 	})
