@@ -38,6 +38,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the part "upgrade" builds v0.3
+          fetch-depth: 0 # the part "upgrade" builds earlier releases
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/long ${{ matrix.part }}

@@ -83,7 +83,7 @@ func update(store logstore.Store, change func(Groups)) error {
 }
 
 // Check returns an error that wraps [ErrUnfinished] if the restore of a group has not finished. It first removes the marks
-// of groups that have a history: an earlier release has started them, so they may have acknowledged writes.
+// of groups that have a history: v0.7 or an earlier release, which ignores an unfinished restore, has started them, so they may have acknowledged writes.
 func Check(store logstore.Store) error {
 	all, err := Load(store)
 	if err != nil || len(all) == 0 {

@@ -129,9 +129,9 @@ func (l *load) openServer(countsDef collections.MapDef[string, int], eventsDef c
 		return err
 	}
 	l.ready = append(l.ready, func(context.Context) error {
-		for _, g := range l.net.Status().Groups {
+		for _, g := range []groups.Status{group.Status(), counts.Status().Group, events.Status().Group, l.queue.Status().Group} {
 			if !g.Ready || g.Voters < *expect {
-				return fmt.Errorf("%s is not ready: %s", g.Name, g.Reason)
+				return fmt.Errorf("a group is not ready: %v", g)
 			}
 		}
 		return nil
