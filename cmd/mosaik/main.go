@@ -39,7 +39,6 @@
 //	compare       check that all members of a group have the same state
 //	advance-time  advance a group's time that is behind the clocks
 //	store         list, back up, restore, recover or delete the groups of a stopped node
-//	group         deprecated name of store
 //
 // Control access:
 //

@@ -291,9 +291,6 @@ func (b *referenceWriter) writeCommand(cmd *cobra.Command, heading string, inher
 		help = cmd.Short // cobra's long help consists of installation instructions
 	}
 	b.writeHelp(usage, help)
-	if strings.HasPrefix(cmd.Short, "Deprecated") && cmd.HasSubCommands() {
-		return // the replacement documents the subcommands
-	}
 
 	all := flagRows(cmd)
 	own := without(all, inherited)

@@ -68,10 +68,7 @@ groups:
             Manual: operate/troubleshooting.md, A group fails on one node
 
       - alert: MosaikStateDiverged
-        # Nodes up to v0.7 export only the counter.
-        expr: >-
-          mosaik_groups_state_diverged > 0
-          or (mosaik_groups_snapshots_diverged_total > 0 unless mosaik_groups_state_diverged)
+        expr: mosaik_groups_state_diverged > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the state differs from other members"

@@ -42,10 +42,14 @@ func (p *parts) Enable() error {
 	s := p.store
 	s.partsMu.Lock()
 	defer s.partsMu.Unlock()
-	if err := s.writeSync(&job{layout: partsLayout}); err != nil {
+	version, err := s.get(versionKey)
+	if err == nil && version[0] < partsLayout { // A needless write would fail while the disk is full.
+		err = s.writeSync(&job{layout: partsLayout})
+	}
+	if err != nil {
 		return err
 	}
-	err := s.fs.MkdirAll(p.dir, 0o700)
+	err = s.fs.MkdirAll(p.dir, 0o700)
 	// An earlier process may have crashed before it synced these directories.
 	for _, dir := range []string{p.dir, p.root, s.dir} {
 		if err == nil {

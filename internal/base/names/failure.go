@@ -29,7 +29,7 @@ var (
 )
 
 // Encode returns the text that a collection stores. It truncates the traceback to the space that the message leaves.
-// Where possible, the text has no separator, so that v0.8 also recognizes the traceback.
+// The text has a separator only if ParseFailure needs it.
 func (f Failure) Encode() string {
 	const room = MaxFailureSize - len(failureSeparator)
 	f.Traceback = truncate(strings.ReplaceAll(f.Traceback, failureSeparator[1:], ""), max(room-len(f.Message), 0))
@@ -43,7 +43,7 @@ func (f Failure) Encode() string {
 	return truncate(f.Message, room) + failureSeparator + f.Traceback
 }
 
-// ParseFailure is the inverse of [Failure.Encode]. It also accepts what the pools of v0.8 report: a message of one line, followed
+// ParseFailure is the inverse of [Failure.Encode]. It also accepts the form without a separator: a message of one line, followed
 // only by stack frames and causes. Any other text is a message without a traceback.
 func ParseFailure(text string) Failure {
 	if i := strings.LastIndex(text, failureSeparator); i >= 0 {
