@@ -67,6 +67,11 @@ func TestRollOutUnderLoad(t *testing.T) {
 	for _, i := range []int{0, 3, 1, 4, 2, 5} {
 		awaitProgress()
 		nodes[i].stop()
+		if roles[i] == "handler" {
+			journal := c.read(c.journal())
+			last := strings.Fields(journal[strings.LastIndex(journal, "sending-"+nodes[i].name):])[1]
+			c.awaitLine(c.journal(), "item-"+nodes[i].name+" "+last)
+		}
 		nodes[i].start(currentRelease)
 		settle()
 		ask[any](nodes[i], "load")

@@ -164,6 +164,7 @@ func (l *load) openHandler() error {
 	l.ready = append(l.ready, func(ctx context.Context) error { return producer.When().Online(ctx) })
 	l.calls["send"] = func(ctx context.Context) error {
 		next.Number++
+		fmt.Fprintf(l.journal, "sending-%s %d.%d.\n", next.Producer, next.Process, next.Number)
 		return producer.Send(ctx, next)
 	}
 	return errors.Join(err1, err2)
@@ -174,7 +175,11 @@ func (l *load) openCaller(countsDef collections.MapDef[string, int], eventsDef c
 	counts, err1 := countsDef.Client(l.net)
 	events, err2 := eventsDef.Client(l.net)
 	double, err3 := functions.NewCaller[int, int](l.net, "double")
-	consumer, err4 := streams.Consume[item](l.net, streams.Named("items"), streams.OnGap(func(g streams.Gap) { l.fail("stream", g) }))
+	consumer, err4 := streams.Consume[item](l.net, streams.Named("items"), streams.OnGap(func(g streams.Gap) {
+		if g.Cause != streams.ProducerRestarted || g.Lost > 0 { // After a restart, the test looks for the last item.
+			l.fail("stream", g)
+		}
+	}))
 	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return err
 	}
@@ -193,13 +198,14 @@ func (l *load) openCaller(countsDef collections.MapDef[string, int], eventsDef c
 		return err
 	}
 	l.workers.Go(func() {
-		last := make(map[int64]int)
+		last, start := make(map[int64]int), time.Now().UnixNano()
 		for it := range consumer.All(l.workCtx) {
-			if n := last[it.Process]; n != 0 && it.Number != n+1 {
+			n := last[it.Process]
+			if subscribedLate := n == 0 && it.Process < start; !subscribedLate && it.Number != n+1 {
 				l.fail("stream", fmt.Sprintf("%+v follows %d", it, n))
 			}
 			last[it.Process] = it.Number
-			fmt.Fprintln(l.journal, "item-"+it.Producer)
+			fmt.Fprintf(l.journal, "item-%s %d.%d.\n", it.Producer, it.Process, it.Number)
 		}
 	})
 	return nil
