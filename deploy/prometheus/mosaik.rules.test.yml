@@ -259,20 +259,21 @@ tests:
   - name: queues without workers, a plain priority queue, and a large backlog that shrinks
     interval: 1m
     input_series:
-      - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue managed", collection_id="1"}', values: '0+60x60'}
-      - {series: 'mosaik_collections_queue_managed{network="shop", collection="queue managed", collection_id="1"}', values: '1x60'}
-      - {series: 'mosaik_collections_jobs{network="shop", collection="queue managed", collection_id="1", state="ready"}', values: '5x60'}
-      - {series: 'mosaik_collections_jobs{network="shop", collection="queue managed", collection_id="1", state="taken"}', values: '0x60'}
+      - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue stopped", collection_id="1"}', values: '0+60x60'}
+      - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue stopped", collection_id="1"}', values: '1x60'}
+      - {series: 'mosaik_collections_jobs{network="shop", collection="queue stopped", collection_id="1", state="ready"}', values: '5x60'}
+      - {series: 'mosaik_collections_jobs{network="shop", collection="queue stopped", collection_id="1", state="taken"}', values: '0x60'}
       - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue abandoned", collection_id="2"}', values: '0+60x60'}
-      - {series: 'mosaik_collections_queue_managed{network="shop", collection="queue abandoned", collection_id="2"}', values: '0x60'}
+      - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue abandoned", collection_id="2"}', values: '0x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue abandoned", collection_id="2", state="ready"}', values: '0+3x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue abandoned", collection_id="2", state="taken"}', values: '1 0x59'}
       - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue plain", collection_id="3"}', values: '0+60x60'}
-      - {series: 'mosaik_collections_queue_managed{network="shop", collection="queue plain", collection_id="3"}', values: '0x60'}
+      - {series: 'mosaik_collections_queue_managed{network="shop", collection="queue plain", collection_id="3"}', values: '1x60'}
+      - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue plain", collection_id="3"}', values: '0x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue plain", collection_id="3", state="ready"}', values: '5x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue plain", collection_id="3", state="taken"}', values: '0x60'}
       - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue batch", collection_id="4"}', values: '0+60x60'}
-      - {series: 'mosaik_collections_queue_managed{network="shop", collection="queue batch", collection_id="4"}', values: '1x60'}
+      - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue batch", collection_id="4"}', values: '1x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue batch", collection_id="4", state="ready"}', values: '9000-100x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue batch", collection_id="4", state="taken"}', values: '8x60'}
     promql_expr_test:
@@ -280,7 +281,7 @@ tests:
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 16m
         exp_samples:
-          - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue managed", collection_id="1"}', value: 1}
+          - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue stopped", collection_id="1"}', value: 1}
           - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue abandoned", collection_id="2"}', value: 1}
       - {expr: 'count_over_time(ALERTS{collection_id=~"3|4"}[2h])', eval_time: 1h, exp_samples: []}
 

@@ -477,13 +477,14 @@ groups:
             Retry them with `mosaik queue retry-failed`, or remove them with `mosaik queue purge-failed`.
             Manual: guide/jobs.md, Dead letters
 
-      # A plain priority queue may keep its entries indefinitely, so the queue must be managed, or have had claimed or
-      # failed jobs within a day. A large backlog is no fault while it shrinks.
+      # A plain priority queue may keep its entries indefinitely, so the queue must have had a worker.
+      # A large backlog is no fault while it shrinks.
       - alert: MosaikQueueNotDraining
         expr: |
           max by (network, collection, collection_id) (mosaik_collections_oldest_ready_job_seconds) > 600
           and on (network, collection_id)
-            (mosaik_collections_queue_managed == 1 or max_over_time(mosaik_collections_jobs{state=~"taken|failed"}[1d]) > 0)
+            (mosaik_collections_jobs_completed_total > 0 or mosaik_collections_job_attempts_failed_total > 0
+              or max_over_time(mosaik_collections_jobs{state=~"taken|failed"}[1d]) > 0)
           unless
             max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"})
             < max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"} offset 10m)

@@ -25,7 +25,7 @@ type backlog struct {
 	ready     int // the latest sample
 	sampledAt time.Time
 	shrank    bool // the latest sample is lower than the previous sample
-	hadWorker bool // the queue is managed, or had claimed jobs or dead letters in some round
+	hadWorker bool // the queue has shown a claim in some round
 
 	resultsDropped uint64
 	droppedAt      time.Time // when resultsDropped last increased
@@ -43,7 +43,7 @@ func (an *Analyzer) trackBacklogs(v *view) {
 		if v.at.Sub(b.sampledAt) >= backlogInterval {
 			b.ready, b.sampledAt, b.shrank = jobs.Ready, v.at, jobs.Ready < b.ready
 		}
-		b.hadWorker = b.hadWorker || jobs.Managed || jobs.Taken > 0 || jobs.Failed > 0
+		b.hadWorker = b.hadWorker || jobs.Taken > 0 || jobs.Failed > 0 || jobs.Completed > 0 || jobs.FailedAttempts > 0
 		if jobs.ResultsDropped > b.resultsDropped {
 			b.droppedAt = v.at
 		}

@@ -15,20 +15,20 @@ func TestQueueNotDraining(t *testing.T) {
 		jobs func(round int) status.JobSummary
 		want string // empty for no problem
 	}{
-		"managed, without workers": {func(int) status.JobSummary {
-			return status.JobSummary{Managed: true, Ready: 7, OldestReady: old}
+		"without workers, after a completed job": {func(int) status.JobSummary {
+			return status.JobSummary{Completed: 1, Ready: 7, OldestReady: old}
 		}, "warn: orders is not draining; it has 7 ready jobs, the oldest has waited 11m, and workers hold 0 jobs"},
-		"not managed, after its worker has stopped": {func(round int) status.JobSummary {
+		"after its worker has stopped": {func(round int) status.JobSummary {
 			return status.JobSummary{Ready: 1 + round, Taken: 1 - min(round, 1), OldestReady: old}
 		}, "warn: orders is not draining; it has 40 ready jobs, the oldest has waited 11m, and workers hold 0 jobs"},
 		"plain priority queue": {jobs: func(int) status.JobSummary {
-			return status.JobSummary{Ready: 7, OldestReady: old}
+			return status.JobSummary{Managed: true, Ready: 7, OldestReady: old}
 		}},
 		"short wait": {jobs: func(int) status.JobSummary {
-			return status.JobSummary{Managed: true, Ready: 7, OldestReady: old / 2}
+			return status.JobSummary{Completed: 1, Ready: 7, OldestReady: old / 2}
 		}},
 		"large backlog that shrinks in steps": {jobs: func(round int) status.JobSummary {
-			return status.JobSummary{Managed: true, Ready: 1000 - (round+4)/5, Taken: 8, OldestReady: old}
+			return status.JobSummary{Ready: 1000 - (round+4)/5, Taken: 8, OldestReady: old}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
