@@ -13,45 +13,49 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Concurrent Adds from all nodes are all counted, even while a member does not support Add.
+// Concurrent Adds from all nodes are all counted.
 func TestAdd(t *testing.T) {
 	t.Parallel()
-	for _, old := range []bool{false, true} {
-		t.Run(map[bool]string{false: "current members", true: "with a version 2 member"}[old], func(t *testing.T) {
-			t.Parallel()
-			withNet(t, 4, func(t *testing.T, net *testnet.Net) {
-				if old {
-					joinAsV2(t, net.Node(3), "map", replica.KindTable, "m")
-				}
-				var ms []*collections.Map[int, int]
-				for i := range 3 { // WaitForUpgrade must not keep Add from working
-					ms = append(ms, mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m", collections.WithGroup(groups.WaitForUpgrade()))))
-				}
-				var wg sync.WaitGroup
-				for _, m := range ms {
-					for range 5 {
-						wg.Go(func() {
-							for range 10 {
-								if _, err := m.Add(t.Context(), 1, 2); err != nil {
-									t.Error(err)
-								}
-							}
-						})
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		var ms []*collections.Map[int, int]
+		for i := range 3 {
+			ms = append(ms, mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m")))
+		}
+		var wg sync.WaitGroup
+		for _, m := range ms {
+			for range 5 {
+				wg.Go(func() {
+					for range 10 {
+						if _, err := m.Add(t.Context(), 1, 2); err != nil {
+							t.Error(err)
+						}
 					}
-				}
-				wg.Wait()
-				if o, err := ms[0].Add(t.Context(), 1, -100); err != nil || o.Value != 200 || !o.OK {
-					t.Errorf("%+v, %v", o, err)
-				}
-				if o, err := ms[0].Add(t.Context(), 1, math.MaxInt); !errors.Is(err, collections.ErrOverflow) || !errors.Is(err, collections.ErrNotApplied) {
-					t.Errorf("overflowing Add: %+v, %v", o, err)
-				}
-				if v, _ := ms[0].Get(1); v != 200 {
-					t.Errorf("sum after the overflow = %d, want 200", v)
-				}
-			})
-		})
-	}
+				})
+			}
+		}
+		wg.Wait()
+		if o, err := ms[0].Add(t.Context(), 1, -100); err != nil || o.Value != 200 || !o.OK {
+			t.Errorf("%+v, %v", o, err)
+		}
+		if o, err := ms[0].Add(t.Context(), 1, math.MaxInt); !errors.Is(err, collections.ErrOverflow) || !errors.Is(err, collections.ErrNotApplied) {
+			t.Errorf("overflowing Add: %+v, %v", o, err)
+		}
+		if v, _ := ms[0].Get(1); v != 200 {
+			t.Errorf("sum after the overflow = %d, want 200", v)
+		}
+	})
+}
+
+// A map that cannot be converted yet rejects Add, and accepts Put.
+func TestAddBeforeConversion(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		joinAsV2(t, net.Node(1), "map", replica.KindTable, "m")
+		m := openCounters(t, net.Node(0))
+		_, err := m.Add(t.Context(), "k", 1)
+		checkIs(t, err, groups.ErrUnsupportedByMember, collections.ErrNotApplied)
+		expect(t, "0 false")(brief(m.Put(t.Context(), "k", 1)))
+	})
 }
 
 // Add accepts only number types, and keeps the expiry of an existing entry.

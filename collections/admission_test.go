@@ -97,31 +97,6 @@ func TestConcurrentPushesKeepRunningJob(t *testing.T) {
 	})
 }
 
-// A push that must protect running jobs completes although workers keep changing the queue.
-func TestPushWithBusyWorkers(t *testing.T) {
-	t.Parallel()
-	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
-		qs := serverAndWorkers(t, net, collections.Bounded(2))
-		job := mustTake(t, qs[0], time.Hour)
-		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "waiting", 1))
-		waitVersion(t, qs[0].Version(), qs[1])
-		net.SetLink(0, 1, testnet.Link{Delay: 10 * time.Millisecond})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		var worker sync.WaitGroup
-		worker.Go(func() {
-			for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
-				job.Extend(t.Context(), time.Hour)
-			}
-		})
-		_, err := qs[1].Push(ctx, 9, "urgent", 1)
-		cancel()
-		worker.Wait()
-		if got := jobStates(qs[1]); err != nil || got != "urgent ready 0, a taken 1" {
-			t.Errorf("the queue has %s: %v", got, err)
-		}
-	})
-}
-
 // Export and Import preserve delays, leases and dead letters.
 func TestImportKeepsJobStates(t *testing.T) {
 	t.Parallel()

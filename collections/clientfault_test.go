@@ -219,21 +219,15 @@ func TestClientWithoutQuorum(t *testing.T) {
 
 var passive = clientopt.Passive[collections.Option]()
 
-// A passive client does not activate deduplication, and does not repeat a write that it cannot deduplicate.
-func TestPassiveClientReportsUnknownOutcome(t *testing.T) {
+// A passive client repeats a write at another member, and the write takes effect once.
+func TestPassiveClientRepeatsWrite(t *testing.T) {
 	t.Parallel()
 	withSlowLinks(t, func(t *testing.T, net *testnet.Sim) {
 		openMembers(t, net, collections.NewMap[string, int])
 		ctx, c := t.Context(), connectCounters(t, net.Node(3), passive)
 		mustWrite[int](t)(c.Add(ctx, "n", 1))
-		expect(t, "false")(must(c.Status(ctx)).Deduplicates)
 		net.CutOneWay(memberOf(net, c), 3)
-		_, err := c.Add(ctx, "n", 1)
-		checkIs(t, err, collections.ErrOutcomeUnknown)
-		net.Heal()
-		expect(t, "3 true")(brief(c.Add(collections.WithIdempotencyKey(ctx, "activates"), "n", 1)))
-		net.CutOneWay(memberOf(net, c), 3)
-		expect(t, "4 true")(brief(c.Add(ctx, "n", 1)))
+		expect(t, "2 true")(brief(c.Add(ctx, "n", 1)))
 		net.Heal()
 	})
 }

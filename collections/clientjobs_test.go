@@ -124,7 +124,7 @@ func TestTakeLease(t *testing.T) {
 		checkNoError(t, b.ExtendLease(ctx, job.Token, time.Hour))
 		checkNoError(t, a.FailLease(ctx, job.Token, collections.Snooze(time.Hour)))
 		checkLost(t, "a second settlement", q.CompleteLease(ctx, job.Token))
-		expect(t, "false 2 true false")(q.Status().Jobs.Managed, q.Len(), q.Has("x"), q.Has("y"))
+		expect(t, "2 true false")(q.Len(), q.Has("x"), q.Has("y"))
 
 		take, done := collections.WithIdempotencyKey(ctx, "take"), collections.WithIdempotencyKey(ctx, "done")
 		first, _, _ := a.TakeLease(take, 2*time.Second, 0)
@@ -275,7 +275,8 @@ func TestLockClientSurvivesItsMember(t *testing.T) {
 func TestAcquireLease(t *testing.T) {
 	t.Parallel()
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
-		ctx, l := t.Context(), openLock(t, net.Node(0))
+		ctx := t.Context()
+		openLock(t, net.Node(0))
 		connect := func(i int) *collections.LockClient {
 			return mustConnect[*collections.LockClient](t)(collections.NewLockClient(net.Node(i), "l", passive))
 		}
@@ -288,7 +289,6 @@ func TestAcquireLease(t *testing.T) {
 		}
 		checkForgeriesFail(t, token, func(token collections.LeaseToken) error { return b.ReleaseLease(ctx, token) })
 		checkNoError(t, b.ExtendLease(ctx, token, 3*time.Second))
-		expect(t, "false")(l.Status().Deduplicates)
 
 		// Concurrent attempts with one key get one lease when the first lease expires.
 		acquire, release := collections.WithIdempotencyKey(ctx, "acquire"), collections.WithIdempotencyKey(ctx, "release")

@@ -25,7 +25,7 @@ var (
 	ErrAccessDenied = routing.ErrAccessDenied
 )
 
-// ErrSuperseded reports that a running job of a managed queue was replaced or removed. It wraps [ErrLost]. No job with
+// ErrSuperseded reports that a running job was replaced or removed. It wraps [ErrLost]. No job with
 // the same key starts during its lease, which Extend still extends. The worker should stop and then settle the job in any
 // way, so that a replacement starts immediately.
 var ErrSuperseded = fault.ErrSuperseded

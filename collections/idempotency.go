@@ -50,8 +50,7 @@ var (
 // A collection remembers a key for 10 minutes, or for at least one minute while it holds 500,000 keys. It rejects
 // further keys within that minute with groups.ErrOverloaded. See also [ErrResultDropped].
 //
-// The first such write activates deduplication in the collection, permanently, and makes a queue managed. See
-// docs/guide/exactly-once.md.
+// See docs/guide/exactly-once.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return engine.WithWriteID(ctx, replica.ByKey, key, 0, 0)
 }
@@ -68,7 +67,7 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 // Numbers may be skipped. The collection tracks a source's highest 4,096 gaps, and lower numbers fail with
 // [ErrSequenceForgotten].
 //
-// WithSequence replaces any other identity in ctx, and activates deduplication like [WithIdempotencyKey].
+// WithSequence replaces any other identity in ctx.
 func WithSequence(ctx context.Context, source string, sequence uint64) context.Context {
 	return WithSequenceAfter(ctx, source, 0, sequence)
 }

@@ -29,8 +29,7 @@ type jobOps struct{ held jobqueue.Job }
 // at least once. [PriorityQueue.RunPool] runs these steps in a loop.
 //
 // Waiting calls on one handle are served in FIFO order. If ctx is done first, the error wraps [ErrNotApplied] and no
-// job is claimed. Take waits while the queue is offline. It fails with groups.ErrUnsupportedByMember while a member
-// runs a release without job support.
+// job is claimed. Take waits while the queue is offline.
 //
 // At least half of the lease remains when Take returns. After a late response, Take first renews the lease, and
 // lengthens it if the network is too slow for the requested duration. If a response is lost, the node releases the job
@@ -101,9 +100,9 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 	// in other states.
 	Until time.Time
 
-	// Only a managed queue records the following fields. Times are on the group's clock.
+	// The following times are on the group's clock.
 
-	// Enqueued is when the job was pushed, or when the queue became managed if that was later.
+	// Enqueued is when the job was pushed.
 	Enqueued time.Time
 	// LastError is the error message of the latest failed attempt, in at most 1,024 bytes. It is empty if no attempt has failed.
 	LastError string
@@ -172,7 +171,7 @@ func jobRequests[P cmp.Ordered, K comparable, V any](jobs []JobSpec[P, K, V]) []
 	return requests
 }
 
-// Enqueue adds jobs in one atomic write of at most 1 MiB, and makes the queue managed; see [PriorityQueue].
+// Enqueue adds jobs in one atomic write of at most 1 MiB.
 // Outcome.Value is the number of jobs that were added or replaced; unique jobs that were skipped do not count.
 //
 // Unlike Push, Enqueue never evicts an entry. If a [Bounded] queue has no room for all jobs, it adds none of them and
@@ -195,10 +194,10 @@ func (j *Job[P, K, V]) DoneAndEnqueue(ctx context.Context, next ...JobSpec[P, K,
 // Attempt returns the number of the current attempt, starting at 1.
 func (j jobOps) Attempt() int { return j.held.Claim().Attempt }
 
-// Enqueued returns when the job was pushed, on the group's clock. It is zero unless the queue is managed.
+// Enqueued returns when the job was pushed, on the group's clock.
 func (j jobOps) Enqueued() time.Time { return engine.TimeOrZero(j.held.Claim().Origin.EnqueuedAt) }
 
-// LastError describes the job's latest failed attempt. It is empty if no attempt has failed or the queue is not managed.
+// LastError describes the job's latest failed attempt. It is empty if no attempt has failed.
 func (j jobOps) LastError() string { return names.ParseFailure(j.held.Claim().LastError).Message }
 
 // Traceback returns the traceback of the job's latest failed attempt, if it has one; see [JobInfo].
@@ -222,7 +221,7 @@ func (j jobOps) Return(ctx context.Context, after time.Duration) error {
 	return j.held.Return(ctx, after)
 }
 
-// Fail records a failed attempt with the text of cause, and makes the queue managed; see [PriorityQueue]. The queue
+// Fail records a failed attempt with the text of cause. The queue
 // retries the job according to its [JobPolicy]. An error from [Permanent] or [Snooze] has its documented effect instead.
 // Fail reports the same errors as Done.
 func (j jobOps) Fail(ctx context.Context, cause error) error { return j.held.Fail(ctx, cause) }
@@ -234,7 +233,7 @@ func (j jobOps) Extend(ctx context.Context, lease time.Duration) error {
 }
 
 // TraceContext returns ctx with the trace context and baggage of the job's push, so that new spans join that trace. It
-// returns ctx unchanged if the push was not traced or the queue was not managed. The context of a handler already has
+// returns ctx unchanged if the push was not traced. The context of a handler already has
 // this trace context.
 func (j jobOps) TraceContext(ctx context.Context) context.Context {
 	return engine.WithJobTrace(ctx, j.held.Claim().Origin.Trace)

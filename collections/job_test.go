@@ -331,6 +331,7 @@ func TestPoolRetriesWithBackoff(t *testing.T) {
 			tries = append(tries, time.Since(start).Round(time.Second))
 			if job.Attempt() == 4 {
 				cancel()
+				<-ctx.Done()
 				return ctx.Err()
 			}
 			return errors.New("handler failed")

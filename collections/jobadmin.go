@@ -40,14 +40,13 @@ func (q *PriorityQueue[P, K, V]) RetryDelayed(ctx context.Context) (Outcome[int]
 	return counted(q.jobs.Administer(ctx, replica.Op{Act: replica.RetryDelayed}))
 }
 
-// FailedJobs returns the dead letters as of the start of the loop. A managed queue returns them in the order in which
-// they failed.
+// FailedJobs returns the dead letters as of the start of the loop, in the order in which they failed.
 func (r *PriorityQueueReader[P, K, V]) FailedJobs() iter.Seq[JobInfo[P, K, V]] {
 	return r.jobInfos(true)
 }
 
 // RetryFailed makes all dead letters ready and resets their attempts, even if that fills a [Bounded] queue beyond its
-// capacity. It makes the queue managed; see [PriorityQueue].
+// capacity.
 //
 // Outcome.Value is the number of jobs. They are changed in atomic batches of 4,096, and after an error Outcome.Value
 // counts the completed batches. Jobs that fail after the first batch are not included.
@@ -55,8 +54,7 @@ func (q *PriorityQueue[P, K, V]) RetryFailed(ctx context.Context) (Outcome[int],
 	return counted(q.jobs.ApplyToFailed(ctx, replica.RetryFailed))
 }
 
-// PurgeFailed removes all dead letters. Like [PriorityQueue.RetryFailed], it works in batches and makes the queue
-// managed.
+// PurgeFailed removes all dead letters. Like [PriorityQueue.RetryFailed], it works in batches.
 func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int], error) {
 	return counted(q.jobs.ApplyToFailed(ctx, replica.PurgeFailed))
 }
@@ -104,7 +102,7 @@ func (r *PriorityQueueReader[P, K, V]) Policy() JobPolicy {
 	return JobPolicy(jobqueue.JobPolicyOf(r.local.Policy()))
 }
 
-// SetPolicy replaces the queue's policy and makes the queue managed; see [PriorityQueue]. The new attempt limit and
+// SetPolicy replaces the queue's policy. The new attempt limit and
 // backoff apply from each job's next claim or failure on. Dead letters beyond the new limits are removed immediately.
 func (q *PriorityQueue[P, K, V]) SetPolicy(ctx context.Context, p JobPolicy) (Version, error) {
 	return q.jobs.SetPolicy(ctx, collectionadmin.JobPolicy(p))

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
-// Detach hands the job's lease over to the bearer of the returned token, and makes the queue managed; see
-// [PriorityQueue]. The lease expires after the given duration, which must be at least 100 ms, even if this node stops or
+// Detach hands the job's lease over to the bearer of the returned token.
+// The lease expires after the given duration, which must be at least 100 ms, even if this node stops or
 // closes the queue. Any node can use the token with [PriorityQueue.ExtendLease], [PriorityQueue.CompleteLease],
 // [PriorityQueue.FailLease] and [PriorityQueue.ReleaseLease].
 //

@@ -1,7 +1,6 @@
 package collections_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"math"
@@ -115,24 +114,13 @@ func TestGoTypesPreserveUnknownMembers(t *testing.T) {
 	})
 }
 
-// withAndWithoutDeduplication runs a test twice. In one run, a write with the context first activates deduplication, so
-// that the replicas parse JSON values instead of the handles.
-func withAndWithoutDeduplication(t *testing.T, do func(t *testing.T, net *testnet.Net, first context.Context)) {
-	t.Parallel()
-	t.Run("handles", func(t *testing.T) {
-		withNet(t, 2, func(t *testing.T, net *testnet.Net) { do(t, net, t.Context()) })
-	})
-	t.Run("replicas", func(t *testing.T) {
-		withNet(t, 2, func(t *testing.T, net *testnet.Net) { do(t, net, collections.WithIdempotencyKey(t.Context(), "first")) })
-	})
-}
-
 // A handle does not remove an element that its type cannot hold.
 func TestPopLeavesOtherJSONValues(t *testing.T) {
-	withAndWithoutDeduplication(t, func(t *testing.T, net *testnet.Net, first context.Context) {
+	t.Parallel()
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
 		list := mustOpen[*collections.Vec[any]](t)(collections.NewVec[any](net.Node(0), "l"))
-		mustWrite[int](t)(list.Extend(first, 1, "two"))
+		mustWrite[int](t)(list.Extend(t.Context(), 1, "two"))
 		ints := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "l"))
 		if o := mustWrite[int](t)(ints.PopFront(ctx)); o.Value != 1 || !o.OK {
 			t.Errorf("PopFront: %+v", o)
@@ -142,7 +130,7 @@ func TestPopLeavesOtherJSONValues(t *testing.T) {
 		}
 
 		queue := mustOpen[*collections.PriorityQueue[int, string, any]](t)(collections.NewPriorityQueue[int, string, any](net.Node(0), "q"))
-		mustWrite[any](t)(queue.Push(first, 2, "other", "two"))
+		mustWrite[any](t)(queue.Push(t.Context(), 2, "other", "two"))
 		jobs := mustOpen[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(1), "q"))
 		mustWrite[int](t)(jobs.Push(ctx, 1, "job", 1))
 		if _, err := jobs.PopMax(ctx); !errors.Is(err, collections.ErrTypeMismatch) || jobs.Len() != 2 {
@@ -155,9 +143,10 @@ func TestPopLeavesOtherJSONValues(t *testing.T) {
 }
 
 func TestAddJSONNumbers(t *testing.T) {
-	withAndWithoutDeduplication(t, func(t *testing.T, net *testnet.Net, first context.Context) {
+	t.Parallel()
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, m, ints := t.Context(), openJSONValues(t, net.Node(0)), mapOf[int64](t, net.Node(1))
-		mustWrite[text](t)(m.Add(first, `"n"`, `0`))
+		mustWrite[text](t)(m.Add(t.Context(), `"n"`, `0`))
 		var wg sync.WaitGroup
 		for range 10 {
 			wg.Go(func() { mustWrite[text](t)(m.Add(ctx, `"n"`, `9007199254740993`)) })
@@ -204,8 +193,8 @@ func TestClientsAdoptJSONValues(t *testing.T) {
 		defer passive.Close()
 		fresh := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "fresh"))
 		mustWrite[any](t)(fresh.Put(ctx, "n", 1.5))
-		if o := mustWrite[text](t)(passive.Add(ctx, `"n"`, `2`)); o.Value != `3.5` || fresh.Status().Deduplicates {
-			t.Errorf("Add of a passive client: %+v, deduplication %v", o, fresh.Status().Deduplicates)
+		if o := mustWrite[text](t)(passive.Add(ctx, `"n"`, `2`)); o.Value != `3.5` {
+			t.Errorf("Add of a passive client: %+v", o)
 		}
 	})
 }

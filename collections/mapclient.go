@@ -19,8 +19,6 @@ import (
 // write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember]
 // and [ErrAccessDenied].
 //
-// The first write activates deduplication; see [WithIdempotencyKey].
-//
 // See docs/guide/clients.md for the manual.
 type MapClient[K comparable, V any] struct {
 	*clientHandle

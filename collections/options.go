@@ -202,8 +202,8 @@ func WithGroup(opts ...groups.Option) Option {
 // this handle requested a different limit. Other collections ignore the option.
 //
 // A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
-// [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs count toward the limit only if the queue is
-// not managed; see docs/reference/jobs.md.
+// [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs do not count toward the limit; see
+// docs/reference/jobs.md.
 //
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
 // front.

@@ -31,8 +31,8 @@ type Pool struct {
 // ErrPoolStopped is the cause with which a pool cancels the handlers that are still running after its grace period.
 var ErrPoolStopped = fault.ErrPoolStopped
 
-// RunPool processes jobs with a pool of concurrent handlers until ctx is done. It makes the queue managed; see
-// [PriorityQueue]. The pool claims jobs for all idle workers in one batch, and concurrent completions share a log entry.
+// RunPool processes jobs with a pool of concurrent handlers until ctx is done. The pool claims jobs for all idle
+// workers in one batch, and concurrent completions share a log entry.
 //
 // The handler's result decides what happens to the job:
 //   - nil completes it.
@@ -53,7 +53,7 @@ var ErrPoolStopped = fault.ErrPoolStopped
 // [mosaik.Network.Close].
 //
 // RunPool waits while the queue is offline, and keeps trying to send each result until its lease or the grace period
-// expires. It returns an error if the configuration is invalid, if the queue cannot become managed, or if the handle is
+// expires. It returns an error if the configuration is invalid or if the handle is
 // closed.
 func (q *PriorityQueue[P, K, V]) RunPool(ctx context.Context, pool Pool, handler func(ctx context.Context, job *Job[P, K, V]) error) error {
 	if handler == nil {

@@ -407,8 +407,5 @@ func TestInvalidJobConfigurations(t *testing.T) {
 				t.Errorf("got %v, want an error that names %s", err, want)
 			}
 		}
-		if q.Status().Jobs.Managed {
-			t.Error("an invalid call made the queue managed")
-		}
 	})
 }

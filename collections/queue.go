@@ -27,17 +27,8 @@ type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ *handle }
 // To use it as a job queue, see package jobs, or [PriorityQueue.Enqueue] and [PriorityQueue.RunPool]. Reads show all
 // entries, while PopMin and PopMax skip jobs that are taken, delayed or failed.
 //
-// # Managed queues
-//
-// Enqueue, RunPool and the other calls whose documentation says so make the queue managed, permanently. The first of them
-// fails with groups.ErrUnsupportedByMember while a member is unreachable. For all writers, a managed queue:
-//   - applies its [JobPolicy], and records the enqueue time, trace context and last error of each job;
-//   - delays a job that replaces a taken job until the old job is settled or its lease expires;
-//   - does not count dead letters toward [Bounded].
-//
-// A queue that only uses Push, Take and Work on replicas is not managed, and its backoff has no jitter. If it is bounded, the
-// pushing node protects dead letters and taken jobs from eviction. That protection fails if the node's replica lags by more
-// than 256 pushes or misses the claim.
+// The queue applies its [JobPolicy] to all workers. A job that replaces a taken job is delayed until the old job is settled or its
+// lease expires.
 type PriorityQueue[P cmp.Ordered, K comparable, V any] struct{ PriorityQueueReader[P, K, V] }
 
 // NewPriorityQueue opens the queue with this name for reading and writing; see [NewMap]. [Bounded] limits its

@@ -18,8 +18,7 @@ import (
 )
 
 // PriorityQueueClient reads and writes a [PriorityQueue], and processes its jobs, without holding a replica; see
-// [MapClient]. Its workers keep their jobs when the member that it uses fails. Its first write makes the queue managed,
-// because it activates deduplication.
+// [MapClient]. Its workers keep their jobs when the member that it uses fails.
 type PriorityQueueClient[P cmp.Ordered, K comparable, V any] struct {
 	*clientHandle
 	writer PriorityQueue[P, K, V]
@@ -145,7 +144,7 @@ func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay
 // If the call is repeated with the same idempotency key (see [WithIdempotencyKey]), on any node, it returns the same job and
 // restarts its lease. It fails with [ErrLost] if that job has been settled or lost in the meantime.
 //
-// Unlike the token from [Job.Detach], the token is no secret, so the queue need not be managed.
+// Unlike the token from [Job.Detach], the token is no secret.
 func (q *PriorityQueueClient[P, K, V]) TakeLease(ctx context.Context, lease, wait time.Duration) (LeasedJob[P, K, V], bool, error) {
 	var j LeasedJob[P, K, V]
 	if ok, err := q.leases.TakeLease(ctx, lease, wait, j.decode); !ok {

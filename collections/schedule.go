@@ -53,8 +53,8 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 	return schedule.ParseCron(expression, location)
 }
 
-// RunPeriodic enqueues a job at each tick of a schedule until ctx is done, and then returns nil. It makes the queue
-// managed; see [PriorityQueue]. Prefer [PriorityQueue.SetSchedule] unless your program must compute the job for each tick.
+// RunPeriodic enqueues a job at each tick of a schedule until ctx is done, and then returns nil.
+// Prefer [PriorityQueue.SetSchedule] unless your program must compute the job for each tick.
 //
 // Run it with the same configuration in any number of processes. The queue records each tick in the same atomic write
 // as its job, so each tick is enqueued once, as long as one of the processes can reach the queue. A tick is identified
@@ -69,7 +69,7 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 // unfinished.
 //
 // RunPeriodic waits while the queue is offline, full or over its quota. It returns an error if the configuration is
-// invalid, if a job cannot be encoded, if the queue cannot become managed, or if the handle is closed.
+// invalid, if a job cannot be encoded, or if the handle is closed.
 func (q *PriorityQueue[P, K, V]) RunPeriodic(ctx context.Context, periodic Periodic, build func(tick time.Time) JobSpec[P, K, V]) error {
 	if build == nil {
 		return fault.NotApplied(errors.New("the function that builds the job is nil"))

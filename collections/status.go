@@ -30,7 +30,7 @@ type Status struct {
 	Log        LogInfo  // only for logs
 	Group      groups.Status
 
-	// Deduplicates reports whether deduplication is active; see [WithIdempotencyKey].
+	// Deduplicates is true once the collection has had a write by this release. No program needs to check it.
 	Deduplicates bool
 	// Sources is the number of sources; see [WithSequence].
 	Sources int
@@ -70,7 +70,7 @@ func convertAll[From, To any](all []From, convert func(From) To) (out []To) {
 
 // JobStats summarizes the jobs of a [PriorityQueue] in the local replica.
 type JobStats struct {
-	// Managed reports whether the queue is managed; see [PriorityQueue].
+	// Managed is true once the queue has had a write by this release. No program needs to check it.
 	Managed bool
 	// Paused reports whether the queue is paused; see [PriorityQueue.SetPaused].
 	Paused bool
@@ -79,10 +79,10 @@ type JobStats struct {
 	Ready, Delayed, Taken, Failed int
 
 	// OldestReady is how long the longest-waiting ready job has been ready, overstated by up to a second. It is zero if no
-	// job is ready. A queue that is not managed measures it from the push, or from the snapshot that this node restored.
+	// job is ready.
 	OldestReady time.Duration
 
-	// The following fields cover all workers since the queue became managed.
+	// The following fields cover all workers.
 
 	// Completed is the number of completed jobs.
 	Completed uint64

@@ -190,7 +190,7 @@ type Collection struct {
 // JobSummary summarizes the jobs in one replica of a queue. While the replica is busy, for example with restoring a
 // snapshot, its node repeats the previous summary.
 type JobSummary struct {
-	// Managed is true if the queue is managed; see PriorityQueue in package collections.
+	// Managed is true once the queue has had a write by this release. No program needs to check it.
 	Managed bool `json:"managed,omitempty"`
 	// Paused is true while workers cannot claim the queue's jobs.
 	Paused bool `json:"paused,omitempty"`
@@ -205,9 +205,9 @@ type JobSummary struct {
 	// OldestReady is how long the longest-waiting ready job has been ready, in milliseconds. It is overstated by up to a
 	// second, and zero if no job is ready.
 	OldestReady float64 `json:"oldest_ready_ms,omitempty"`
-	// Completed is the number of jobs that were completed since the queue became managed.
+	// Completed is the number of jobs that were completed.
 	Completed uint64 `json:"completed,omitempty"`
-	// FailedAttempts is the number of attempts that have failed since the queue became managed.
+	// FailedAttempts is the number of attempts that have failed.
 	FailedAttempts uint64 `json:"failed_attempts,omitempty"`
 	// Dropped is the number of dead letters that the queue has removed because it had too many.
 	Dropped uint64 `json:"dropped,omitempty"`

@@ -115,9 +115,3 @@ func (c *cluster) etag(path string) string {
 	c.t.Helper()
 	return c.want(0, 200, "", "GET "+path, "").header.Get("ETag")
 }
-
-// deduplicates reports whether a collection has activated deduplication.
-func (c *cluster) deduplicates(k *kind) bool {
-	client := must[handle](c.t)(k.Client(c.Node(0), "c"))
-	return valueOf[collections.Status](c.t)(client.Status(c.t.Context())).Deduplicates
-}

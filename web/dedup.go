@@ -38,8 +38,8 @@ type dedupMode uint8
 
 const (
 	dedupNone dedupMode = iota
-	// dedupIfActive stores the key if the collection already deduplicates writes. The idempotencyCache also has the key.
-	dedupIfActive
+	// dedupPinned stores the key in the collection, unless that is not possible. The idempotencyCache also has the key.
+	dedupPinned
 	// dedupRequired stores the key in the collection. If that is not possible, the request fails.
 	dedupRequired
 )
@@ -82,7 +82,7 @@ func (c *call) chooseDedup() error {
 		c.dedup = dedupRequired
 	case key == "" || c.route.kind == nil:
 	case pinnedServer(c.http) != "" || c.idempotency.has(c):
-		c.dedup = dedupIfActive
+		c.dedup = dedupPinned
 	default:
 		c.dedup = dedupRequired
 	}
@@ -139,28 +139,14 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 	case identified != nil:
 		return serveIdentified(identified, c)
 	}
-	deduplicates := &c.collection.deduplicates
-	switch {
-	case c.dedup == dedupNone || deduplicates.Load():
-	case c.dedup == dedupIfActive:
-		s, err := c.collection.Status(ctx)
-		if err != nil {
-			return response{}, err
-		}
-		if s.Deduplicates {
-			deduplicates.Store(true)
-		}
-	default:
-		deduplicates.Store(true) // before the write, because its retry may be pinned
-	}
-	c.keyed = c.dedup != dedupNone && deduplicates.Load()
+	c.keyed = c.dedup != dedupNone
 	if c.recordsSlot() && c.keyed {
 		return c.serveInSlot(ctx)
 	}
 	if c.keyed {
 		digest := digestOf(c)
 		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.idempotencyKey), c)
-		if c.dedup != dedupIfActive || !isUnsupported(err) {
+		if c.dedup != dedupPinned || !isUnsupported(err) {
 			return res, err
 		}
 		c.keyed = false

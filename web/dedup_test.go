@@ -113,8 +113,8 @@ func TestConcurrentAttemptsShareTheGrant(t *testing.T) {
 	})
 }
 
-// Pinned requests and those without a key do not activate deduplication, and their leases outlive the server.
-func TestPlainRequestsActivateNothing(t *testing.T) {
+// The leases of requests without a key outlive the server.
+func TestPlainRequests(t *testing.T) {
 	withCluster(t, []*kind{queueKind, lockKind}, func(c *cluster) {
 		c.want(0, 200, "", "PUT queues/c?key=a", "1", idempotencyKeyHeader, "pinned", serverHeader, c.handlers[0].(*server).id)
 		c.want(0, 200, "", "PUT queues/c?key=b", "1")
@@ -130,16 +130,13 @@ func TestPlainRequestsActivateNothing(t *testing.T) {
 		}
 		c.want(1, 409, "the lock is lost", lease+"/release", "")
 		c.want(1, 200, "", job+"/extend", "")
-		c.want(2, 200, "", job+"/fail", `"again"`)
+		c.want(2, 200, "", job+"/return", "")
 		job = "POST queues/c/jobs/" + c.want(0, 200, `"attempt":2`, "POST queues/c/take", "").id()
 		c.want(1, 200, "", job+"/snooze", "")
 		job = "POST queues/c/jobs/" + c.want(0, 200, `"attempt":2`, "POST queues/c/take", "").id()
 		c.want(2, 200, "", job+"/done", "")
 		c.want(2, 409, "unknown job", "POST queues/c/jobs/nonsense/done", "")
-		c.want(0, 200, `{"managed":false,"ready":2,`, "GET queues/c/jobs/stats", "")
-		if c.deduplicates(queueKind) || c.deduplicates(lockKind) {
-			c.t.Error("deduplication is active")
-		}
+		c.want(0, 200, `{"managed":true,"ready":2,`, "GET queues/c/jobs/stats", "")
 		c.want(0, 400, `"pin":true`, "POST functions/f", "", keyed("k")...)
 		c.want(0, 400, `"pin":true`, "POST streams/s", "1", keyed("k")...)
 		c.want(0, 400, `"field":"Idempotency-Key"`, "POST queues/c/clear", "", idempotencyHeader, replicated)

@@ -44,7 +44,6 @@ type cachedCollection struct {
 	wasOnline     atomic.Bool                        // the collection has been online since it was opened
 	declaredTypes atomic.Pointer[collections.Status] // cached by heldCollection.loadTypes; nil until the types are declared
 	largeValues   occurrence                         // a large value was read or written
-	deduplicates  atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
 	filters       atomic.Int32                       // running watches with a filter; see maxFilteredWatches
 }
 

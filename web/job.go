@@ -23,7 +23,7 @@ type job struct {
 	// Waited is a time in milliseconds that has passed between the arrival of the request and the start of the lease. It is
 	// zero unless the request is a take with a wait and a replicated idempotency key.
 	Waited int64 `json:"waited_ms,omitempty"`
-	// Trace is the trace context of the push. It is zero unless the queue is managed.
+	// Trace is the trace context of the push.
 	Trace traceContext `json:"trace,omitzero"`
 	// KeepsResult reports whether the queue keeps the result with which the job is completed.
 	KeepsResult bool `json:"keeps_result,omitempty"`
@@ -80,20 +80,20 @@ func jobRoutes() []*route {
 		jobBatchRoute(),
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, access: scope.Consume, response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, access: scope.Consume, response: outcome{}, params: delay},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, access: scope.Consume, request: stringValue{}, response: outcome{},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; the queue applies its retry policy", serve: failJob, access: scope.Consume, request: stringValue{}, response: outcome{},
 			params: []param{
-				{"permanent", boolParam, "Make the job a dead letter without further attempts. This makes the queue managed."},
-				{"backoff", boolParam, "Apply the retry policy even if the queue is not managed yet. This makes the queue managed."},
+				{"permanent", boolParam, "Make the job a dead letter without further attempts."},
+				{"backoff", boolParam, "Has no effect, because the retry policy always applies."},
 				timeoutParam,
 			}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, access: scope.Consume, response: outcome{}, params: delay},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, access: scope.Consume, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, access: scope.Consume, response: stableID{}, repeatable: true, params: wait},
-		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: allJobsHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
-		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: allJobsHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready", serve: allJobsHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters", serve: allJobsHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
 		{method: "GET", path: "api/queues/{name}/jobs/stats", summary: "Count the jobs in each state", serve: getJobStats, response: jobStats{}, params: read},
 		{method: "GET", path: "api/queues/{name}/jobs/policy", summary: "Read the retry policy", serve: getPolicy, response: jobPolicy{}, params: read},
-		{method: "PUT", path: "api/queues/{name}/jobs/policy", summary: "Replace the retry policy; this makes the queue managed", serve: setPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
+		{method: "PUT", path: "api/queues/{name}/jobs/policy", summary: "Replace the retry policy", serve: setPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
 	}
 }
 
@@ -198,35 +198,25 @@ func snoozeJob(ctx context.Context, c *call) (response, error) {
 	return c.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.params.delay())))
 }
 
-// extendJob extends the lease of a job. If a managed queue's job was replaced or removed, the request fails but still
+// extendJob extends the lease of a job. If the job was replaced or removed, the request fails but still
 // extends the claim, so that the replacement does not start before the worker has stopped.
 func extendJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
 	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.params.lease()))
 }
 
-// failJob reports a failed attempt. Only its parameters make the queue managed.
+// failJob reports a failed attempt.
 func failJob(ctx context.Context, c *call) (response, error) {
-	cause, err := c.body.failure()
+	failure, err := c.body.failure()
 	if err != nil {
 		return response{}, err
 	}
-	q := handleOf[*jsonQueue](c)
+	var cause error = failure
+	if queryParam(c.params, "permanent", false) {
+		cause = collections.Permanent(cause)
+	}
 	_, token := c.jobID()
-	switch {
-	case queryParam(c.params, "permanent", false):
-		return c.jobResponse(q.FailLease(ctx, token, collections.Permanent(cause)))
-	case queryParam(c.params, "backoff", false) || c.keyed: // A queue that stores idempotency keys is managed.
-		return c.jobResponse(q.FailLease(ctx, token, cause))
-	}
-	switch s, err := q.Status(ctx); {
-	case err != nil:
-		return response{}, err
-	case s.Jobs.Managed:
-		return c.jobResponse(q.FailLease(ctx, token, cause))
-	default:
-		return c.jobResponse(q.ReleaseLease(ctx, token, 0))
-	}
+	return c.jobResponse(handleOf[*jsonQueue](c).FailLease(ctx, token, cause))
 }
 
 // allJobsHandler returns a route handler that applies an operation to all jobs in a state.

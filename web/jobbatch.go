@@ -71,7 +71,7 @@ func batchOutcomeOf[J any](result clientopt.JobBatchResult[J], extended []bool) 
 type leasedJob = collections.LeasedJob[collections.JSON, collections.JSON, collections.JSON]
 
 func jobBatchRoute() *route {
-	return &route{method: "POST", path: "api/queues/{name}/jobs/batch", summary: "Extend, complete and claim several jobs without waiting; this makes the queue managed",
+	return &route{method: "POST", path: "api/queues/{name}/jobs/batch", summary: "Extend, complete and claim several jobs without waiting",
 		serve: runJobBatch, access: scope.Consume, request: jobBatch{}, response: jobBatchResult{}, repeatable: true, params: []param{leaseParam, timeoutParam}}
 }
 

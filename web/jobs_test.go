@@ -10,12 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
-// serveQueue serves a node that has the queue q. If managed is set, the queue retries a failed job after an hour.
-func serveQueue(t *testing.T, managed bool) (*client, *collections.PriorityQueue[int, string, string]) {
+// serveQueue serves a node that has the queue q. If slow is set, the queue retries a failed job after an hour.
+func serveQueue(t *testing.T, slow bool) (*client, *collections.PriorityQueue[int, string, string]) {
 	t.Helper()
 	net := vtime.Net(t, 1).Node(0)
 	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net, "q"))
-	if managed {
+	if slow {
 		if _, err := q.SetPolicy(t.Context(), collections.JobPolicy{Backoff: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
@@ -56,10 +56,10 @@ func TestFailAppliesPolicy(t *testing.T) {
 	})
 }
 
-func TestOnlyPermanentFailureMakesQueueManaged(t *testing.T) {
+func TestOnlyFailureUsesAttempt(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		c, q := serveQueue(t, false)
+		c, _ := serveQueue(t, false)
 		c.want(200, "", "PUT", "api/queues/q?key=a", "x", "traceparent", testTraceparent)
 		for _, action := range []string{"/extend", "/snooze", "/fail"} {
 			j, path := c.takeJob()
@@ -72,8 +72,8 @@ func TestOnlyPermanentFailureMakesQueueManaged(t *testing.T) {
 			}
 		}
 		j, path := c.takeJob()
-		if j.Attempt != 2 || q.Status().Jobs.Managed {
-			t.Errorf("attempt %d of a queue with %+v, want 2 of a queue that is not managed", j.Attempt, q.Status().Jobs)
+		if j.Attempt != 2 {
+			t.Errorf("attempt %d, want 2", j.Attempt)
 		}
 		c.want(200, `"ok":true`, "POST", path+"/fail?permanent", `"no such user"`, "Content-Type", "application/json")
 		c.want(200, `"last_error":"no such user","failed_at":"`, "GET", "api/queues/q?strong&state=failed", "")

@@ -293,8 +293,8 @@ func TestNodeCloseReleasesNothing(t *testing.T) {
 		if _, ok, err := lock.TryAcquire(t.Context()); ok || err != nil {
 			t.Errorf("the lock is free: %v, %v", ok, err)
 		}
-		if jobs := q.Status().Jobs; jobs.Taken != 1 || jobs.Managed {
-			t.Errorf("got %+v, want one taken job in a queue that is not managed", jobs)
+		if jobs := q.Status().Jobs; jobs.Taken != 1 {
+			t.Errorf("got %+v, want one taken job", jobs)
 		}
 	})
 }

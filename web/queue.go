@@ -28,7 +28,6 @@ type queued struct {
 	Worker   string          `json:"worker,omitempty"`
 	Until    time.Time       `json:"until,omitzero"`
 
-	// Only a managed queue records the following fields.
 	Enqueued  time.Time `json:"enqueued,omitzero"`
 	LastError string    `json:"last_error,omitempty"`
 	Traceback string    `json:"traceback,omitempty"`
@@ -63,7 +62,7 @@ func queueRoutes() []*route {
 		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, access: scope.Produce, request: anyValue{}, response: outcome{}, conditional: true,
 			params: []param{
 				priorityParam, delayParam, timeoutParam,
-				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added. This makes the queue managed."},
+				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added."},
 				{"unique_for", durationParam, "Like unique, and also skip the entry if a job with its key was completed within this time."},
 			}},
 		{method: "DELETE", path: "api/queues/{name}/{key}", summary: "Remove an entry", serve: removeQueued, response: outcome{}, conditional: true, params: wait},

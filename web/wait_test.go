@@ -86,7 +86,7 @@ func TestDisconnectCancelsWait(t *testing.T) {
 					t.Fatal(err)
 				}
 				c.want(200, <-body, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
-				c.want(200, `"key":"b","value":"mail","state":"ready"}`, "GET", "api/queues/mails?strong", "")
+				c.want(200, `"key":"b","value":"mail","state":"ready",`, "GET", "api/queues/mails?strong", "")
 			})
 		})
 	}

@@ -149,7 +149,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.StringVar(&reserve, "disk-reserve", "", "free `size` of the disk below which writes that add data are rejected, such as 2GiB; the default is 256MiB, or less on a small disk, and 0 disables it")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection except logs, such as 512MiB; it is stored in the collection, and 0 removes it")
-	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, which it makes managed, and 0 removes it")
+	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, and 0 removes it")
 	flags.StringArrayVar(&advertise, "advertise", nil, "`address` that other nodes dial, such as a router's forwarded port or a container's published port; may be repeated")
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
 	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")

@@ -14,9 +14,6 @@ import (
 // addSubcommandFunc adds a subcommand with the flags that all subcommands of a collection share.
 type addSubcommandFunc func(use, short string, run collectionRunFunc) *cobra.Command
 
-// managedWarning ends the help of the subcommands that make a queue managed.
-const managedWarning = "makes the queue managed, which is permanent."
-
 // addJobCommands adds the subcommands of "mosaik queue" that treat its entries as jobs.
 func addJobCommands(add addSubcommandFunc) {
 	var state string
@@ -27,7 +24,7 @@ func addJobCommands(add addSubcommandFunc) {
 		}
 		return collection.Jobs(cmd.Context(), c, state, asJSON)
 	})
-	jobs.Long = "Prints each job with its state. A managed queue also reports each job's age and last error."
+	jobs.Long = "Prints each job with its state, age and last error."
 	jobs.Flags().StringVar(&state, "state", "", "print only the jobs in this `state`: ready, delayed, taken or failed")
 	jobs.Flags().BoolVar(&summary, "summary", false, "print counts by state, the oldest ready job's wait and the last error")
 	jobs.Flags().BoolVar(&asJSON, "json", false, "print JSON Lines, with values and complete errors")
@@ -39,11 +36,11 @@ func addJobCommands(add addSubcommandFunc) {
 	add("retry-failed NETWORK NAME", "Make all dead letters ready", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		n, err := collection.RetryFailed(cmd.Context(), c)
 		return reportJobs(cmd, n, "retried", err)
-	}).Long = "Makes all dead letters ready, and resets their attempts.\nThis " + managedWarning
+	}).Long = "Makes all dead letters ready, and resets their attempts."
 	add("purge-failed NETWORK NAME", "Remove all dead letters", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		n, err := collection.PurgeFailed(cmd.Context(), c)
 		return reportJobs(cmd, n, "removed", err)
-	}).Long = "Removes all dead letters.\nThis " + managedWarning
+	}).Long = "Removes all dead letters."
 	add("pause NETWORK NAME", "Stop all workers from claiming jobs", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return collection.Pause(cmd.Context(), c, true)
 	}).Long = "Stops all workers from claiming jobs. The queue still accepts jobs, and running jobs continue."
@@ -72,8 +69,7 @@ func addPolicyCommand(add addSubcommandFunc) {
 		return collection.Policy(cmd.Context(), c, collection.PolicyChange{Values: values, IsSet: cmd.Flags().Changed}, asJSON)
 	})
 	cmd.Long = `Prints the queue's policy, which applies to all workers, after changing the settings that are given
-as flags. A value of 0 restores a setting's default, except for --jitter.
-A change ` + managedWarning
+as flags. A value of 0 restores a setting's default, except for --jitter.`
 	addPolicyFlags(cmd.Flags(), &values)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the policy as JSON")
 }

@@ -129,7 +129,7 @@ var dashboard = []section{
 			queries: []query{{"max by (collection, state) (mosaik_collections_jobs{})", "{{collection}}: {{state}}"}}},
 		{kind: lines, title: "Oldest ready job", description: "How long the longest-waiting ready job has been ready. It grows while a queue is not draining.", unit: "s",
 			queries: []query{{"max by (collection) (mosaik_collections_oldest_ready_job_seconds{})", "{{collection}}"}}},
-		{kind: lines, title: "Job attempts", description: "Completed jobs and failed attempts of all workers. Only managed queues count them.", unit: "ops",
+		{kind: lines, title: "Job attempts", description: "Completed jobs and failed attempts of all workers.", unit: "ops",
 			queries: []query{
 				{"max by (collection) (rate(mosaik_collections_jobs_completed_total{}[]))", "{{collection}}: completed"},
 				{"max by (collection) (rate(mosaik_collections_job_attempts_failed_total{}[]))", "{{collection}}: failed"},

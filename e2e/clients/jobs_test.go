@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// manage makes the queue managed, with a backoff of an hour.
+// manage gives the queue a backoff of an hour.
 func (f *leaseFixture) manage() {
 	_, err := f.jobs.SetPolicy(f.t.Context(), collections.JobPolicy{Backoff: time.Hour})
 	check(f.t, err)

@@ -5275,7 +5275,7 @@ async function awaitResult(transport, path, key, timeout, signal) {
 
 /**
  * @template [T=any]
- * @typedef {object} Job A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
+ * @typedef {object} Job A claimed job.
  * @property {any} key
  * @property {T} value
  * @property {any} priority
@@ -5306,7 +5306,7 @@ async function awaitResult(transport, path, key, timeout, signal) {
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
- * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
+ * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions The queue passes trace on to the worker.
  */
 
 /**
@@ -5367,7 +5367,7 @@ class Queue extends Collection {
   }
 
   /**
-   * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
+   * Yield jobs in dequeue order, with key, value, priority, state and attempts. The queue adds enqueued,
    * last_error, traceback and failed_at where they apply.
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
@@ -5522,7 +5522,7 @@ class Queue extends Collection {
   }
 
   /**
-   * Replace the queue's retry policy, which makes the queue managed.
+   * Replace the queue's retry policy.
    * @param {JobPolicy} policy @param {ExtraOptions} [options]
    */
   async setPolicy(policy, options) {

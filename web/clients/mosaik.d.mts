@@ -541,7 +541,7 @@ export type Trace = {
     baggage?: string;
 };
 /**
- * A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
+ * A claimed job.
  */
 export type Job<T = any> = {
     key: any;
@@ -604,7 +604,7 @@ export type JobPoolOptions = PoolOptions & {
     maxJobsPerChild?: number;
 };
 /**
- * A managed queue passes trace on to the worker.
+ * The queue passes trace on to the worker.
  */
 export type PushOptions = CallOptions & {
     priority?: any;
@@ -1275,7 +1275,7 @@ export class PermanentError extends Error {
  */
 /**
  * @template [T=any]
- * @typedef {object} Job A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
+ * @typedef {object} Job A claimed job.
  * @property {any} key
  * @property {T} value
  * @property {any} priority
@@ -1304,7 +1304,7 @@ export class PermanentError extends Error {
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
- * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
+ * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions The queue passes trace on to the worker.
  */
 /**
  * A replicated job queue. The job with the highest priority is claimed first.
@@ -1344,7 +1344,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
     purgeFailed(options?: ExtraOptions | undefined): Promise<number>;
     /**
-     * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
+     * Yield jobs in dequeue order, with key, value, priority, state and attempts. The queue adds enqueued,
      * last_error, traceback and failed_at where they apply.
      * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
      */
@@ -1436,7 +1436,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     /** Return the queue's retry policy. @param {ExtraOptions} [options] */
     policy(options?: ExtraOptions | undefined): Promise<JobPolicy>;
     /**
-     * Replace the queue's retry policy, which makes the queue managed.
+     * Replace the queue's retry policy.
      * @param {JobPolicy} policy @param {ExtraOptions} [options]
      */
     setPolicy(policy: JobPolicy, options?: ExtraOptions | undefined): Promise<void>;

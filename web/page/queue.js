@@ -225,12 +225,12 @@ function duration(text) {
 }
 
 /**
- * activityPanel shows the throughput. Only a managed queue has totals and a last error.
+ * activityPanel shows the throughput.
  * @param {QueueClient} s
  * @param {{last_error?: string, last_error_at?: string} | undefined} reported by the members
  */
 function activityPanel({ stats, rates }, reported) {
-	const total = (name) => stats.managed && h("p", { class: "total" }, number(stats[name]), h("span", null, sparkline(rates[name]), ` ${rate(rates[name].at(-1))} / s`));
+	const total = (name) => h("p", { class: "total" }, number(stats[name]), h("span", null, sparkline(rates[name]), ` ${rate(rates[name].at(-1))} / s`));
 	return panel("Activity", facts([
 		["Oldest ready", stats.ready > 0 ? span(stats.oldest_ready_ms) : "none"],
 		["Completed", total("completed")],
@@ -241,9 +241,9 @@ function activityPanel({ stats, rates }, reported) {
 }
 
 /** @param {QueueClient} s */
-function policyPanel({ stats, policy }) {
+function policyPanel({ policy }) {
 	const kept = [policy.failed_ttl && `for ${duration(policy.failed_ttl)}`, policy.max_failed && `up to ${number(policy.max_failed)}`].filter(Boolean).join(", ");
-	return stats.managed && panel("Policy", facts([
+	return panel("Policy", facts([
 		["Attempts", policy.max_attempts ? `up to ${number(policy.max_attempts)}` : "no limit in the policy"],
 		["Backoff", `${duration(policy.backoff)} to ${duration(policy.max_backoff)}`],
 		["Dead letters", kept && `kept ${kept}`],

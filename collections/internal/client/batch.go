@@ -67,8 +67,8 @@ func (cl *Client) isBatchable(ctx context.Context, x *exchange.Write) bool {
 	if len(x.Commands) != 1 || len(cmd.Do) != 1 || len(cmd.If) != 0 || cmd.Do[0].Size() > maxBatchedSize {
 		return false
 	}
-	isAppend := cmd.Do[0].Act == replica.Append && cmd.NeededFormat() == 0 // a missing format would fail the whole batch
-	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && isOwnSlot(cmd.Identity) && cmd.NeededFormat() == 0
+	isAppend := cmd.Do[0].Act == replica.Append && cmd.Identity.IsPlain()
+	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && isOwnSlot(cmd.Identity)
 	isRowWrite = isRowWrite && !tracing.Forwarded(ctx).Sampled() // a batch has no trace context, whereas an append stores its own
 	return (isAppend || isRowWrite) && v.Online() && v.Route.Local == nil && ctx.Err() == nil && !cl.Tracer.Traces(ctx)
 }

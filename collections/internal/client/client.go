@@ -51,8 +51,6 @@ type Client struct {
 
 	// knownSchema is the schema of the latest response that had one. It is never nil.
 	knownSchema atomic.Pointer[replica.Schema]
-	// Deduplicates reports whether the current member deduplicates writes.
-	Deduplicates atomic.Bool
 	// prepared is set once the schema is declared and compatible with the handle's types.
 	prepared atomic.Bool
 	// lastVersion is the version of the latest response that had one.
@@ -80,7 +78,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPa
 	c.StartLifetime(clients.ctx)
 	cl.router = routing.New(routing.Config{
 		Lifetime: c.Lifetime, Node: n, Dialer: clients.dialer, Access: &own.Access, GroupName: k.Name + " " + c.Name,
-		LocalReplica: cl.localHost, Deduplicates: &cl.Deduplicates,
+		LocalReplica: cl.localHost,
 	})
 	releaseValidators := n.UseValidators(own.Access.Validators)
 	stopped := make(chan struct{})
@@ -95,10 +93,6 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPa
 		return nil, c.OpenError(groups.ErrClosed)
 	}
 	c.Tasks.Go(func() { <-stopped })
-	if k == engine.KindLog {
-		own.SetFormat(replica.FormatDeduplicated)
-		cl.Deduplicates.Store(true)
-	}
 	return cl, nil
 }
 
@@ -189,8 +183,6 @@ func (cl *Client) AwaitTurn(ctx context.Context, cmd *replica.Command) error {
 	}
 	return nil // the command reports the outage
 }
-
-func (*Client) Supports(replica.Command) bool { return true } // the member checks that
 
 func (*Client) RemainingTTL(replica.Text) int64 { return 0 }
 

@@ -148,7 +148,6 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 }
 
 func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange.Exchange, class remote.Class, each func() bool) (err error) {
-	exchange.SetFormats(x)
 	if _, isWrite := x.(*exchange.Write); !isWrite && class != remote.Waiting {
 		pass, ok := cl.reads.Enter(ctx, abandon, false)
 		if !ok {

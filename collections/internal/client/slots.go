@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -21,76 +20,16 @@ import (
 // A client gives each write a slot and a sequence number, so that it can repeat the write at another member; see
 // replica.BySlot.
 
-// usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
-// A passive client uses no slots at a local replica, so that HTTP writes without a key do not count toward the limits of deduplication.
-func (cl *Client) usesSlots(ctx context.Context) bool {
-	if !cl.passive {
-		return cl.activateDeduplication(ctx)
-	}
+// usesSlots reports whether a write gets a slot. A passive client uses no slots at a local replica, so that HTTP writes without a
+// key do not count toward the limits of deduplication.
+func (cl *Client) usesSlots() bool {
 	r := cl.router.View().Route
-	return cl.Deduplicates.Load() && (r == nil || r.Local == nil)
-}
-
-// activationRetryDelay is the time between two attempts to activate deduplication.
-const activationRetryDelay = 5 * time.Second
-
-// activateDeduplication activates deduplication unless a member does not support it, and reports whether it is active. Only
-// the first attempt delays writes, and later attempts run in the background.
-func (cl *Client) activateDeduplication(ctx context.Context) bool {
-	if cl.Deduplicates.Load() {
-		return true
-	}
-	p := &cl.slots
-	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
-		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrUnsupportedByMember)}
-		if p.activation.CompareAndSwap(done, next) && !cl.Background(func() { cl.runActivation(next) }) {
-			close(next.done)
-		}
-	}
-	if a := p.activation.Load(); a.first {
-		select {
-		case <-a.done:
-		case <-ctx.Done():
-		}
-	}
-	return cl.Deduplicates.Load()
-}
-
-// activation is an attempt to activate deduplication.
-type activation struct {
-	// first is set unless the previous attempt has found a member without support.
-	first bool
-	done  chan struct{} // closed when the following fields are set
-	at    time.Time
-	err   error
-}
-
-func (a *activation) isDone() bool {
-	select {
-	case <-a.done:
-		return true
-	default:
-		return false
-	}
-}
-
-func (cl *Client) runActivation(a *activation) {
-	defer close(a.done)
-	x := &exchange.Write{Commands: []replica.Command{{Identity: &replica.Identity{Mode: replica.ActivateOnly}}}}
-	a.err = cl.Send(cl.Lifetime, x, exchange.CallWrite)
-	if errors.Is(a.err, groups.ErrUnsupportedByMember) {
-		a.at = time.Now()
-		if a.first {
-			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
-		}
-	}
+	return !cl.passive || r == nil || r.Local == nil
 }
 
 // slotPool holds the deduplication slots of a client. A slot is a replica.Identity whose Sequence is the number of its latest
 // command. It is safe for concurrent use.
 type slotPool struct {
-	activation atomic.Pointer[activation]
-
 	// hasAbandoned reports whether abandoned or rounds is not empty. It can be read without mu.
 	hasAbandoned atomic.Bool
 	mu           sync.Mutex // guards the following fields

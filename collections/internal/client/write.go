@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -41,7 +40,7 @@ func (cl *Client) Execute(ctx context.Context, cmd replica.Command) (*exchange.R
 }
 
 // Submit executes the commands of an exchange, each at most once. The commands of earlier calls that have returned are
-// applied before them or never, if the collection deduplicates writes.
+// applied before them or never.
 func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 	if cl.slots.hasAbandoned.Load() {
 		if err := cl.fenceAbandoned(ctx); err != nil {
@@ -86,7 +85,7 @@ func (cl *Client) submitAdmitted(ctx context.Context, x *exchange.Write) error {
 	if len(first.Do) == 0 || first.Do[0].Act == replica.Declare { // repeating these is harmless
 		return cl.Send(ctx, x, exchange.CallWrite)
 	}
-	if !cl.usesSlots(ctx) {
+	if !cl.usesSlots() {
 		return cl.Send(ctx, x, exchange.CallWriteOnce)
 	}
 	cl.slots.assign(x.Commands)
@@ -101,7 +100,14 @@ func (cl *Client) submitAdmitted(ctx context.Context, x *exchange.Write) error {
 		cl.clearSlot(*x.Commands[0].Identity)
 		return nil
 	}
-	cl.slots.release(x.Commands, errors.Is(err, groups.ErrOutcomeUnknown))
+	unknown := errors.Is(err, groups.ErrOutcomeUnknown)
+	cl.slots.release(x.Commands, unknown)
+	if !unknown && errors.Is(err, groups.ErrUnsupportedByMember) { // a collection that cannot be converted yet has no slots
+		for i := range x.Commands {
+			x.Commands[i].Identity = nil
+		}
+		return cl.Send(ctx, x, exchange.CallWriteOnce)
+	}
 	return err
 }
 
@@ -133,37 +139,8 @@ func (cl *Client) Send(ctx context.Context, x *exchange.Write, mode exchange.Cal
 			}
 		}
 	}
-	cl.Local.SetFormat(replica.ImpliedFormat(x.Managed, x.Deduplicates))
-	if cl.Deduplicates.Load() != x.Deduplicates {
-		cl.Deduplicates.Store(x.Deduplicates)
-	}
 	cl.lastVersion.Store(uint64(x.Results[len(x.Results)-1].Version))
 	return nil
-}
-
-// PushAll implements engine.Backend. The member decides about admission.
-func (cl *Client) PushAll(ctx context.Context, pushes replica.Command) (a *exchange.Reply, full bool, version groups.Index, err error) {
-	if err := cl.EnsureDeclared(ctx); err != nil {
-		return new(exchange.Reply), false, 0, err
-	}
-	cmd := cl.Command(pushes.Do...)
-	cmd.If, cmd.Identity = pushes.If, pushes.Identity
-	a, version, err = cl.Apply(ctx, cmd)
-	return a, a.Problem == replica.QueueFull, version, err
-}
-
-// ReplicasParseJSON implements engine.Backend.
-func (cl *Client) ReplicasParseJSON(ctx context.Context) bool {
-	if !cl.passive {
-		cl.activateDeduplication(ctx)
-	}
-	return cl.Deduplicates.Load() || engine.HasWriteID(ctx)
-}
-
-// RemoveJSON implements engine.Backend.
-func (cl *Client) RemoveJSON(context.Context, replica.Op) (*exchange.Reply, groups.Index, error) {
-	return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
-		cl.Kind.Name, cl.Name, groups.ErrUnsupportedByMember)
 }
 
 // attemptChecked is Client.attempt with the detection of lost writes and inputs.

@@ -25,7 +25,6 @@ import (
 type Backend interface {
 	executor
 	stateReader
-	compatibility
 	SourceStore
 	Close() error
 }
@@ -39,7 +38,7 @@ type executor interface {
 	// Execute executes a command for [Collection.Apply], which must be its only caller. The result is never nil.
 	Execute(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)
 	// ExecuteMany executes commands in one call of the group, without the preparations of [Collection.Apply]. The commands
-	// must neither add data nor raise the format of the collection.
+	// must not add data.
 	ExecuteMany(context.Context, ...replica.Command) ([]*exchange.Reply, error)
 	// Delay returns how the network currently delays commands.
 	Delay() grouphealth.Delay
@@ -71,20 +70,6 @@ type stateReader interface {
 	AppliedTime() int64
 	// Sleep waits for d. It returns false if ctx is done or the handle stops first.
 	Sleep(ctx context.Context, d time.Duration) bool
-}
-
-// compatibility is the part of a backend that makes up for what the replicas of earlier releases cannot do.
-type compatibility interface {
-	// Supports returns false if some member is known not to support a command.
-	Supports(replica.Command) bool
-	// PushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Identity. full reports
-	// that nothing was executed because the queue has no ready or delayed row to evict. The result is never nil.
-	PushAll(ctx context.Context, pushes replica.Command) (a *exchange.Reply, full bool, version groups.Index, err error)
-	// ReplicasParseJSON reports whether the replicas can add JSON numbers and check JSON values for a write with the context
-	// ctx. Earlier releases cannot, and only deduplication keeps them out of the collection.
-	ReplicasParseJSON(ctx context.Context) bool
-	// RemoveJSON is [Collection.ApplyRemoval] for replicas that do not parse JSON.
-	RemoveJSON(context.Context, replica.Op) (*exchange.Reply, groups.Index, error)
 }
 
 // Handle is the untyped interface of the handles of all roles. Arguments of type any are pointers to the caller's keys,

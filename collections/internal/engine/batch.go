@@ -133,8 +133,7 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 		var a *exchange.Reply
 		var v groups.Index
 		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {
-			var full bool
-			if a, full, v, err = c.Backend.PushAll(ctx, replica.Command{Do: b.ops, Identity: b.identity}); full && err == nil {
+			if a, v, err = c.applyPushes(ctx, b.ops, b.identity); err == nil && a.Problem == replica.QueueFull {
 				evicted, err = true, c.Reject(fault.ErrQueueFull)
 			}
 		} else {

@@ -35,10 +35,6 @@ type Local struct {
 	Token atomic.Uint64
 	// Keys has the events of replica.Replica.Notify.
 	Keys KeyWatchers
-	// Format is the replica.Format of the local replica. For a client, it is the one that the response to its latest write has implied.
-	Format atomic.Uint32
-	// MayDrop is the replica.Replica.MayDrop of the local replica.
-	MayDrop atomic.Bool
 	// Writes counts the commands that this node has sent, by outcome.
 	Writes [len(Outcomes)]metric.Number
 	// HeldLocks counts the leases of a lock, and WaitingCalls counts the calls that wait for one.
@@ -219,15 +215,5 @@ func (d *LossDetector) Acknowledge(p remote.RestorePoint, version groups.Index) 
 func (d *LossDetector) enterLocked(p remote.RestorePoint) {
 	if p.ID != 0 && p.ID != d.restore {
 		d.restore, d.latest, d.lost = p.ID, min(d.latest, p.Version), d.lost || d.latest > p.Version
-	}
-}
-
-// HasFormat reports whether the collection has at least the format f.
-func (i *Local) HasFormat(f replica.Format) bool { return i.Format.Load() >= uint32(f) }
-
-// SetFormat records the format of the collection.
-func (i *Local) SetFormat(f replica.Format) {
-	if i.Format.Load() != uint32(f) { // a store for each command would slow down concurrent loads
-		i.Format.Store(uint32(f))
 	}
 }

@@ -70,7 +70,7 @@ func (c *Collection) batchContext(calls []*updateCall) context.Context {
 	return c.Lifetime
 }
 
-// jobTrace is the trace context that a managed queue stores with a job.
+// jobTrace is the trace context that a queue stores with a job.
 type jobTrace struct{ tracing.Parent }
 
 // Fields implements [wirefmt.Message].

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
@@ -133,43 +132,18 @@ func (c *Collection) rowAfter(s *updateStep) (row exchange.Reply) {
 	return row
 }
 
-// add executes an Add and decodes the sum into value. While some member does not support that operation, add falls back
-// to a read-modify-write.
-func (c *Collection) add(ctx context.Context, op replica.Op, value any) (out Outcome, err error) {
+// add executes an Add and decodes the sum into value.
+func (c *Collection) add(ctx context.Context, op replica.Op, value any) (Outcome, error) {
 	if err := c.EnsureDeclared(ctx); err != nil {
-		return out, err
+		return Outcome{}, err
 	}
 	op.To = c.Types.GoType()
-	identified := HasWriteID(ctx) // such a write needs members that support the operation
-	supported := c.Types.Pin().Row.Value != jsonvalue.Type || c.Backend.ReplicasParseJSON(ctx)
-	if cmd := c.Command(op); supported && (identified || c.Backend.Supports(cmd)) {
-		res, version, err := c.ApplyIdentified(ctx, cmd)
-		if err == nil {
-			err = c.sumError(res.Problem)
-		}
-		if identified || !errors.Is(err, groups.ErrUnsupportedByMember) {
-			c.DecodeResult(res, value)
-			return OutcomeOf(res, version), err
-		}
-	}
-	own, sum := c.Types.Pin().Row.Value, ""
-	_, out.Version, err = c.modifyRow(ctx, op.Key, func(row exchange.Reply) updateStep {
-		was, err := c.Types.CheckValue(row.Type, row.Value.Data)
-		if err != nil {
-			return updateStep{err: fault.NotApplied(err)}
-		}
-		var problem replica.Problem
-		sum, problem = replica.Sum(own, string(was), string(op.Value), string(op.To))
-		if problem != replica.None {
-			return updateStep{err: c.sumError(problem)}
-		}
-		out.OK = row.OK
-		return c.putStep(op.Key, row.OK, replica.Text(sum))
-	})
+	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
 	if err == nil {
-		err = c.Types.DecodeValue(own, sum, value)
+		err = c.sumError(res.Problem)
 	}
-	return out, err
+	c.DecodeResult(res, value)
+	return OutcomeOf(res, version), err
 }
 
 func (c *Collection) sumError(p replica.Problem) error {

@@ -142,7 +142,7 @@ func (c *Collection) leaveWaitQueues(ctx context.Context, turns []QueuedTurn) er
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
 	results, err := c.Backend.ExecuteMany(ctx, cmds...)
-	if errors.Is(err, groups.ErrUnsupportedByMember) { // v0.2 has no wait queue
+	if errors.Is(err, groups.ErrUnsupportedByMember) { // the command type of v0.2 has no wait queue
 		return nil
 	}
 	for i, a := range results {

@@ -230,18 +230,29 @@ func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcom
 	}
 	pushes := replica.Command{Do: []replica.Op{op}}
 	pushes.Identity = id.Identity(&pushes, 0)
-	a, full, version, err := c.Backend.PushAll(ctx, pushes)
+	a, version, err := c.applyPushes(ctx, pushes.Do, pushes.Identity)
 	if err != nil {
 		return out, err
 	}
-	if full {
+	if a.Problem == replica.QueueFull {
 		return Outcome{Evicted: true}, c.Reject(fault.ErrQueueFull)
 	}
 	c.DecodeResult(a, value)
 	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), Duplicate: a.Replayed}, nil
 }
 
-// OutcomeOf  returns the outcome of a command without its value.
+// applyPushes executes Push and Schedule operations as one command. The result is never nil.
+func (c *Collection) applyPushes(ctx context.Context, ops []replica.Op, identity *replica.Identity) (*exchange.Reply, groups.Index, error) {
+	if err := c.EnsureDeclared(ctx); err != nil { // the command needs the digest of the types
+		c.Local.RecordWrite(new(exchange.Reply), err)
+		return new(exchange.Reply), 0, err
+	}
+	cmd := c.Command(ops...)
+	cmd.Identity = identity
+	return c.Apply(ctx, cmd)
+}
+
+// OutcomeOf returns the outcome of a command without its value.
 func OutcomeOf(r *exchange.Reply, version groups.Index) Outcome {
 	return Outcome{OK: r.OK, Version: version, Duplicate: r.Replayed}
 }
@@ -286,10 +297,7 @@ func (c *Collection) ApplyRemoval(ctx context.Context, op replica.Op) (*exchange
 		return new(exchange.Reply), 0, err
 	}
 	op.Value = c.Types.GoType()
-	if op.Value == "" || c.Backend.ReplicasParseJSON(ctx) {
-		return c.ApplyIdentified(ctx, c.Command(op))
-	}
-	return c.Backend.RemoveJSON(ctx, op)
+	return c.ApplyIdentified(ctx, c.Command(op))
 }
 
 // WriteAll implements Handle.

@@ -197,18 +197,6 @@ func ModeOf(stale bool) CallMode {
 // TimeField encodes or decodes a time on the group's clock, which may be zero.
 func TimeField(c *wirefmt.Coder, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
-// SetFormats gives the commands of a client's exchange a format in which all of their fields are encoded.
-func SetFormats(x Exchange) {
-	switch x := x.(type) {
-	case *Write:
-		for i := range x.Commands {
-			x.Commands[i].Format = max(x.Commands[i].NeededFormat(), x.Commands[i].PreferredFormat())
-		}
-	case *AwaitTurn:
-		x.Command.Format = max(x.Command.NeededFormat(), x.Command.PreferredFormat())
-	}
-}
-
 // jsonField encodes or decodes *v as JSON, so that later releases can add fields. what names it in the error.
 func jsonField(c *wirefmt.Coder, v any, what string) {
 	var text []byte

@@ -86,8 +86,6 @@ func (x *ReadClaim) response(c *wirefmt.Coder) {
 	c.Text(&x.Proof, replica.ProofSize)
 }
 
-// Only members with replica.Format6 serve the following reads of a queue.
-
 // JobStatus is a JobStatus with an encoded key. The embedded fields also describe jobs that are not completed.
 type JobStatus struct {
 	replica.CompletedJob

@@ -14,7 +14,7 @@ type Write struct {
 	Commands []replica.Command
 
 	Results []WriteResult
-	// Managed and Deduplicates are the state of the collection afterwards.
+	// Managed and Deduplicates are the state of the collection afterwards. Only clients of v0.14 read them.
 	Managed, Deduplicates bool
 	// ReadyJobs is the number of jobs that can be claimed after commands that claim jobs, up to claiming.MaxBatch.
 	ReadyJobs int

@@ -52,8 +52,6 @@ func (c *clientClaims) Await(ctx context.Context, waiting int) (ready int, err e
 		return 0, c.failure(err)
 	case err != nil && x.Ready == 0:
 		cl.Sleep(ctx, engine.OfflineRetryDelay)
-	case !cl.Deduplicates.Load():
-		return min(x.Ready, maxUndeduplicatedClaims), nil
 	}
 	return x.Ready, nil
 }
@@ -64,12 +62,7 @@ func (c *clientClaims) Claim(_ context.Context, calls []*claiming.Call[ClaimResp
 }
 
 // Distance implements claiming.ConcurrentSource.
-func (c *clientClaims) Distance() time.Duration {
-	if !c.client.Deduplicates.Load() { // see maxUndeduplicatedClaims
-		return 0
-	}
-	return c.client.Distance()
-}
+func (c *clientClaims) Distance() time.Duration { return c.client.Distance() }
 
 // Backlog implements claiming.ConcurrentSource.
 func (c *clientClaims) Backlog() int { return int(c.readyJobs.Load()) }
@@ -133,6 +126,3 @@ func (c *clientClaims) watchClaim(k *leaseKeeper) func(time.Duration) {
 	k.wg.Go(func() { k.watchAtMember(c.client) })
 	return func(time.Duration) {}
 }
-
-// maxUndeduplicatedClaims keeps the response to claims that cannot be repeated within the size limit.
-const maxUndeduplicatedClaims = 8

@@ -29,9 +29,7 @@ type completion struct {
 
 // settleInBatchLocked implements claimSource.
 func (c *memberClaims) settleInBatchLocked(ctx context.Context, ops []replica.Op, result *engine.Future) bool {
-	own := c.Collection.Local
-	plain := c.Collection.Kind.Prioritized && own.HasFormat(replica.FormatManaged) && !own.MayDrop.Load() // Collection.Apply would not change the command
-	if !plain || len(ops) > 1 || ops[0].Act != replica.Complete || ops[0].Size() > maxBatchedCompletion || c.Collection.Tracer.Traces(ctx) {
+	if !c.Collection.Kind.Prioritized || len(ops) > 1 || ops[0].Act != replica.Complete || ops[0].Size() > maxBatchedCompletion || c.Collection.Tracer.Traces(ctx) {
 		return false
 	}
 	c.completions = append(c.completions, completion{ops, result, time.Now().Add(engine.SettleTimeout)})

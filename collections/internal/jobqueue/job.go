@@ -53,10 +53,9 @@ type ClaimedJob struct {
 // Claim describes a job that a command has claimed.
 type Claim struct {
 	// Row is the entry at the time of the claim.
-	Row     *engine.Row
-	Attempt int
-	Token   uint64
-	// Origin and LastError are zero unless the queue is managed.
+	Row       *engine.Row
+	Attempt   int
+	Token     uint64
 	Origin    replica.Origin
 	LastError string
 	// History is the replica.History.Number in which the job of a log was claimed.

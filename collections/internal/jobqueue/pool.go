@@ -45,11 +45,8 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 	if err != nil {
 		return err
 	}
-	if err := c.activate(ctx); err != nil {
-		if ctx.Err() != nil {
-			return nil
-		}
-		return err
+	if c.Collection.TxnOf(ctx) != nil {
+		return c.Collection.Reject(errWorkersInTxn)
 	}
 
 	claimCtx, stopClaiming := context.WithCancel(ctx)
@@ -148,26 +145,6 @@ type Pool struct {
 	GracePeriod time.Duration
 }
 
-// activate makes the queue managed. It waits while the queue is offline.
-func (c *Claimer) activate(ctx context.Context) error {
-	if c.Collection.TxnOf(ctx) != nil {
-		return c.Collection.Reject(errWorkersInTxn)
-	}
-	for !c.Collection.Local.HasFormat(replica.FormatManaged) {
-		_, _, err := c.Collection.Apply(ctx, c.Collection.Command(replica.Op{Act: replica.Activate}))
-		switch {
-		case err == nil:
-			return nil
-		case !fault.IsTransient(err):
-			return err
-		}
-		if !c.Collection.Backend.Sleep(ctx, engine.PollInterval) && ctx.Err() != nil {
-			return fault.NotApplied(context.Cause(ctx))
-		}
-	}
-	return nil
-}
-
 // scheduler is the state of one call of RunPeriodic.
 type scheduler struct {
 	schedule.Periodic
@@ -187,11 +164,14 @@ func (c *Claimer) RunPeriodic(ctx context.Context, p schedule.Periodic, build fu
 	if err != nil {
 		return err
 	}
+	if c.Collection.TxnOf(ctx) != nil {
+		return c.Collection.Reject(errWorkersInTxn)
+	}
 	if schedule.DependsOnHost(p.Schedule) {
 		c.Logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
 	}
 	s := &scheduler{Periodic: p, claimer: c, build: build}
-	for err = c.activate(ctx); err == nil && ctx.Err() == nil; {
+	for err == nil && ctx.Err() == nil {
 		var wait time.Duration
 		if wait, err = s.step(ctx); fault.IsTransient(err) {
 			wait, err = schedule.TickRetryDelay, nil

@@ -109,7 +109,7 @@ func (c *Claimer) Enqueue(ctx context.Context, jobs []Request) (engine.Outcome, 
 	return c.enqueueJobs(ctx, jobs, c.expectJobs)
 }
 
-// enqueueJobs executes an Enqueue. It calls announce before it sends ready jobs to a managed queue.
+// enqueueJobs executes an Enqueue. It calls announce before it sends ready jobs.
 func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce func(n int)) (engine.Outcome, error) {
 	if len(jobs) == 0 && w.Collection.SkipsEmptyWrite(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), nil
@@ -131,7 +131,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 	if err != nil || len(ops) == 0 && !engine.IsStep(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), err
 	}
-	if w.Collection.Local.HasFormat(replica.FormatManaged) && len(ops) > 0 && ops[0].TTL == 0 {
+	if len(ops) > 0 && ops[0].TTL == 0 {
 		announce(len(ops))
 	}
 	res, version, err := w.Collection.ApplyIdentified(ctx, w.Collection.Command(ops...))

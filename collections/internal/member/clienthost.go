@@ -136,7 +136,7 @@ func (h *clientHost) readState() remote.State {
 // Health returns the state of the replica, without the group's time.
 func (h *clientHost) Health() remote.Health {
 	s := *h.status.Load()
-	s.Deduplicates = h.owner.instance.HasFormat(replica.FormatDeduplicated)
+	s.Deduplicates = h.owner.instance.hasFormat(replica.FormatDeduplicated)
 	return s
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
@@ -23,22 +22,4 @@ func awaitLeaseEvent(ctx context.Context, c *replicaView, op *replica.Op) error 
 		backoff.SleepOrWake(ctx, wait, events)
 	}
 	return context.Cause(ctx)
-}
-
-// checkLeaseFormat rejects a command on the lease of an entry if it would raise the format although its token is invalid.
-func checkLeaseFormat(ctx context.Context, c *member, cmd *replica.Command) error {
-	if !cmd.StartsWith(replica.RenewEntries, replica.ExtendEntry, replica.UpdateEntry) || c.instance.HasFormat(cmd.NeededFormat()) {
-		return nil
-	}
-	if err := c.Strong(ctx); err != nil {
-		return err
-	}
-	mayBeValid := c.instance.HasFormat(replica.Format7)
-	if op := cmd.Do[0]; op.Act == replica.UpdateEntry {
-		c.inspect(func(m *stateMachine) { mayBeValid = m.data.Format() >= replica.Format8 || m.data.OwnsEntry(&op) })
-	}
-	if mayBeValid {
-		return nil
-	}
-	return fault.NotApplied(fault.ErrLost)
 }

@@ -3,78 +3,91 @@ package member
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
+// A collection has replica.LatestFormat before this node's first command changes it; see docs/decisions/0057-one-format.md.
+//
+// The exception is a log that v0.2 has created. It keeps the command type of that release, which cannot express a format, until
+// all of its members have returned. It accepts only the commands of that type meanwhile.
+
 // formats implements groupformat.Formats.
-type formats struct{ base replica.Format }
+type formats struct{}
 
 // Formats implements groupformat.Machine.
-func (m *stateMachine) Formats() groupformat.Formats { return formats{baseFormat(m.kind)} }
-
-// baseFormat returns the highest format that excludes no release from a kind of collection.
-func baseFormat(k engine.Kind) replica.Format {
-	switch k.Rows {
-	case replica.KindQueue:
-		return 0
-	case replica.KindLog, replica.KindKeyedLock:
-		return replica.FormatDeduplicated
-	default:
-		return replica.FormatManaged
-	}
-}
+func (*stateMachine) Formats() groupformat.Formats { return formats{} }
 
 func (formats) Latest() uint8 { return uint8(replica.LatestFormat) }
 
-func (f formats) OfCommand(command []byte, floor uint8) uint8 {
-	if format := replica.CommandFormat(command, max(replica.Format(floor), f.base)); format > f.base {
-		return uint8(format)
-	}
-	return floor
+func (formats) OfCommand(command []byte, floor uint8) uint8 {
+	return uint8(replica.CommandFormat(command, replica.Format(floor)))
 }
 
-// supportsV3 reports whether the group accepts commands with replica.Command.V3. A log that v0.2 has created keeps the command
-// type of that release until all of its members have returned.
+// hasFormat reports whether the local replica has at least the format f.
+func (i *instance) hasFormat(f replica.Format) bool { return i.format.Load() >= uint32(f) }
+
+// supportsV3 reports whether the group has left the command type of v0.2.
 func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Command{V3: true}) }
 
-// checkSupported sets the format of a command, and checks that the group accepts it. Otherwise the error wraps
-// groups.ErrUnsupportedByMember.
-func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
-	if err := checkLeaseFormat(ctx, c, cmd); err != nil {
-		return err
-	}
-	cmd.Format = cmd.NeededFormat()
-	if cmd.Format == 0 && c.prefersFormat5(cmd) && c.supportsV3() {
-		cmd.Format = replica.Format5
-	}
-	if c.instance.HasFormat(cmd.ResultingFormat()) || c.supportsV3() {
+// convertFor converts the collection before a proposal, unless the proposal is a declaration, which then carries the format
+// itself. It fails if the proposal needs a conversion that is not possible yet.
+//
+// No other proposal may carry the format. A merge can drop it, and a leader of v0.14 skips all commands of a call if it must
+// drop one of them and another has a format that it does not use.
+func (c *member) convertFor(ctx context.Context, p *proposal) error {
+	if c.instance.hasFormat(replica.LatestFormat) {
 		return nil
 	}
-	if err := c.Strong(ctx); err != nil || c.supportsV3() { // the command type must be current
-		return err
+	only := &p.command
+	if len(p.batch) == 1 {
+		p.batch = slices.Clone(p.batch)
+		only = &p.batch[0]
 	}
-	return fmt.Errorf("collections: %s %q: %w: v0.2 has stored it, and not all members have returned since; start or remove the others",
-		c.Kind.Name, c.Name, groups.ErrUnsupportedByMember)
+	if only.StartsWith(replica.Declare) && c.supportsV3() {
+		only.Format = replica.LatestFormat
+		return nil
+	}
+	needed := p.command.NeedsConversion() || slices.ContainsFunc(p.batch, func(cmd replica.Command) bool { return cmd.NeedsConversion() })
+	return c.convert(ctx, needed)
 }
 
-// prefersFormat5 reports whether a command has its whole effect only in replica.Format5.
-func (c *member) prefersFormat5(cmd *replica.Command) bool {
-	switch {
-	case cmd.PreferredFormat() != 0:
-		return true
-	case c.instance.HasFormat(replica.Format5):
-		return false
-	case c.instance.MayDrop.Load():
-		return true
-	case c.Kind == engine.KindLog && cmd.SetsRetention():
-		copied := *cmd // keeps all other commands off the heap
-		var raises bool
-		c.inspect(func(m *stateMachine) { raises = m.data.Log().RaisesAge(&copied) })
-		return raises
+// convert gives the collection replica.LatestFormat. If the group cannot accept that yet, it fails only if needed is set. Each
+// error wraps groups.ErrNotApplied, because the caller's write has not been sent.
+func (c *member) convert(ctx context.Context, needed bool) error {
+	i := c.instance
+	if i.hasFormat(replica.LatestFormat) || (!needed && !c.supportsV3()) {
+		return nil
 	}
-	return false
+	// The local replica may lack a conversion or a change of the command type. Concurrent calls do not wait for each other's read,
+	// which takes long in an offline group.
+	if err := c.Strong(ctx); err != nil {
+		return fault.AsNotApplied(err)
+	}
+	if !c.supportsV3() {
+		if needed {
+			return c.unconvertedError()
+		}
+		return nil
+	}
+	if err := engine.Acquire(ctx, i.convertSem); err != nil {
+		return err
+	}
+	defer func() { <-i.convertSem }()
+	if i.hasFormat(replica.LatestFormat) {
+		return nil
+	}
+	_, err := c.group.Execute(ctx, replica.Command{Format: replica.LatestFormat})
+	return fault.AsNotApplied(err)
+}
+
+// unconvertedError rejects a command that needs a conversion while the group has the command type of v0.2.
+func (c *replicaView) unconvertedError() error {
+	return fmt.Errorf("collections: %s %q: %w: v0.2 has stored it, and not all members have returned since; start or remove the others",
+		c.Kind.Name, c.Name, groups.ErrUnsupportedByMember)
 }

@@ -53,8 +53,9 @@ type instance struct {
 	peakBytes atomic.Int64
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
 	restorePoint atomic.Pointer[remote.RestorePoint]
-	// pushesInFlight is the number of rows that this node is pushing to a queue.
-	pushesInFlight atomic.Int64
+	// format is the replica.Format of the local replica. convertSem serializes the conversions of all handles.
+	format     atomic.Uint32
+	convertSem chan struct{}
 	// claimSem serializes the claims of all handles; see jobqueue.memberClaims.execute.
 	claimSem chan struct{}
 
@@ -147,9 +148,8 @@ func (m *stateMachine) publish() {
 	if versions := m.data.Schema().Versions(); versions != m.instance.versions.Load() {
 		m.instance.versions.Store(versions)
 	}
-	m.instance.SetFormat(m.data.Format())
-	if mayDrop := m.data.MayDrop(); mayDrop != m.instance.MayDrop.Load() {
-		m.instance.MayDrop.Store(mayDrop)
+	if f := uint32(m.data.Format()); f != m.instance.format.Load() { // a store for each command would slow down concurrent loads
+		m.instance.format.Store(f)
 	}
 	m.instance.sources.Set(int64(m.data.SourceCount()))
 	m.instance.ObserveToken(m.data.Token())

@@ -47,7 +47,6 @@ const raftLogBytes = 64 << 20
 
 // joinLog joins the group of a log.
 func joinLog(net *mosaik.Network, key groups.Key, i *instance, opts []groups.Option) (*groups.Group[replica.Command, coding.Query, *exchange.Reply], error) {
-	i.SetFormat(replica.FormatDeduplicated) // no earlier release can join a log
 	opts = append([]groups.Option{groups.WithRetention(groups.Retention{MaxBytes: raftLogBytes})}, opts...)
 	return groups.Join(net, key, func() logMachine { return logMachine{newStateMachine(engine.KindLog, i)} }, opts...)
 }
@@ -140,7 +139,6 @@ func rewriteCommand(ctx context.Context, c *member) (cmd replica.Command, err er
 		op, due, err := v.NextRewrite(v.Read, v.Now, history)
 		if due {
 			cmd = replica.NewCommand(0, op)
-			cmd.Format = cmd.NeededFormat()
 		}
 		return err
 	})

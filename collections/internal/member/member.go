@@ -51,7 +51,7 @@ type member struct {
 
 // Open joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
 func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pair, priorityPair coding.Pair) (Opened, error) {
-	own := &instance{secret: o.Secret, tickets: o.Tickets}
+	own := &instance{secret: o.Secret, tickets: o.Tickets, convertSem: make(chan struct{}, 1)}
 	coll, err := engine.New(net, k, o, pair, priorityPair, &own.Local)
 	if err != nil {
 		return nil, err
@@ -208,6 +208,7 @@ func (c *member) Execute(ctx context.Context, cmd replica.Command) (*exchange.Re
 			return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
 		}
 	}
+	cmd.TranslateFailed()
 	res, err := c.propose(ctx, &proposal{kind: callerWrite, command: cmd})
 	if err != nil {
 		return new(exchange.Reply), 0, err
@@ -247,38 +248,6 @@ func (c *member) checkInput(ctx context.Context, o *replica.Identity) error {
 func (c *member) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
 	res, err := c.propose(ctx, &proposal{kind: controlBatch, batch: cmds})
 	return res.Values, err
-}
-
-// ReplicasParseJSON implements engine.Backend.
-func (c *member) ReplicasParseJSON(ctx context.Context) bool {
-	return c.instance.HasFormat(replica.FormatDeduplicated) || engine.HasWriteID(ctx)
-}
-
-func (t *txn) ReplicasParseJSON(context.Context) bool {
-	return t.instance.HasFormat(replica.FormatDeduplicated)
-}
-
-// RemoveJSON implements engine.Backend. It checks the element in a transaction.
-func (c *member) RemoveJSON(ctx context.Context, op replica.Op) (res *exchange.Reply, version groups.Index, err error) {
-	if c.TxnOf(ctx) != nil { // Apply rejects the context of a transaction
-		return c.ApplyIdentified(ctx, c.Command(op))
-	}
-	version, err = c.runTxn(ctx, func(ctx context.Context, t *txn) error {
-		res, _, _ = t.ApplyRemoval(ctx, op) // an error aborts the transaction
-		return nil
-	})
-	if err != nil {
-		return new(exchange.Reply), 0, err
-	}
-	return res, version, nil
-}
-
-func (t *txn) RemoveJSON(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
-	res, version, err := t.Apply(ctx, t.Command(op))
-	if err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
-		return new(exchange.Reply), 0, t.Reject(fault.ErrCannotHold)
-	}
-	return res, version, err
 }
 
 // RetentionCommand implements eventlog.Role. A member overrides the stored limits, and logs each change.

@@ -60,10 +60,10 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
-	managed := s.Desc("queue_managed", "1 if the queue is managed, and 0 otherwise.")
+	managed := s.Desc("queue_managed", "1, except for a queue of an earlier release that has had no write since the upgrade.")
 	oldestReady := s.Desc("oldest_ready_job_seconds", "Time for which the longest-waiting ready job has been ready.")
-	completed := s.Desc("jobs_completed_total", "Jobs of a managed queue that any worker has completed.")
-	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
+	completed := s.Desc("jobs_completed_total", "Jobs that any worker has completed.")
+	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts that ended with an error, a panic or an expired lease.")
 	droppedLetters := s.Desc("dead_letters_dropped_total", "Dead letters that a queue has removed because it had too many.")
 	droppedResults := s.Desc("job_results_dropped_total", "Results that a queue has removed before their expiry because of its size limit.")
 	blocked := s.Desc("schedules_blocked", "Number of stored schedules whose due tick this node cannot enqueue.")

@@ -22,7 +22,7 @@ const (
 	memberWrite
 	// clientBatch is a batch of a client's commands.
 	clientBatch
-	// control is a command that adds no data, such as a cleanup. Its sender is responsible for its format.
+	// control is a command that adds no data, such as a cleanup.
 	control
 	// controlBatch is a batch of control commands, such as declarations, claims and completions.
 	controlBatch
@@ -118,17 +118,17 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	return res, err
 }
 
-// admit checks a proposal against the group's command type, the versions of the value type and the quota, and sets the format of its commands. The caller must
-// release the reserved bytes.
+// admit converts the collection if necessary, and checks a proposal against the versions of the value type and the quota. The
+// caller must release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
+	if err := c.convertFor(ctx, p); err != nil {
+		return 0, err
+	}
 	switch p.kind {
-	case control, controlBatch, receivedPush: // checkSupported could raise the format, or wait for other members
+	case control, controlBatch, receivedPush:
 		return 0, nil
 	case clientBatch:
 		for i := range p.batch {
-			if err := c.checkSupported(ctx, &p.batch[i]); err != nil {
-				return 0, err
-			}
 			if err := c.protectFields(ctx, &p.batch[i]); errors.Is(err, fault.ErrTypeMismatch) && len(p.batch) > 1 {
 				return 0, fault.NotApplied(fault.ErrBatchRejected)
 			} else if err != nil {
@@ -137,9 +137,6 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 		}
 		return c.reserveForBatch(p.batch)
 	default:
-		if err := c.checkSupported(ctx, &p.command); err != nil {
-			return 0, err
-		}
 		if err := c.protectFields(ctx, &p.command); err != nil {
 			return 0, err
 		}
@@ -274,10 +271,9 @@ func (c *member) executeBetween(ctx context.Context, before, after []replica.Com
 	return c.group.ExecuteMany(ctx, cmds...)
 }
 
-// attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
+// attachTrace makes the jobs that a command pushes carry the trace context of ctx.
 func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
-	managed := cmd.Managed || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
-	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
+	if !c.instance.hasFormat(replica.FormatManaged) || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
 	if encoded := c.EncodeTrace(ctx); encoded != "" {

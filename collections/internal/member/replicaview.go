@@ -65,8 +65,6 @@ func (c *replicaView) SyncLatency() time.Duration { return c.Delay().Sync }
 
 func (*replicaView) PrepareUndeclared(context.Context) error { return nil }
 
-func (c *replicaView) Supports(cmd replica.Command) bool { return c.group.Supports(cmd) }
-
 func (c *replicaView) Schema() (s replica.Schema) {
 	c.state.inspect(func(m *stateMachine) { s = *m.data.Schema() })
 	return s

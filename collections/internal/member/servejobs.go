@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
-// claimedJob returns what a managed queue has recorded about a claimed job.
+// claimedJob returns what a queue has recorded about a claimed job.
 func claimedJob(m *stateMachine, claim replica.JobRef) (origin replica.Origin, lastError string) {
 	if q := m.data.Queue(); q.Managed() && q.ClaimState(claim) == replica.ClaimHeld {
 		return q.Origin(claim.Key), q.Job(claim.Key).LastError
@@ -95,7 +95,7 @@ func awaitJob(ctx context.Context, x *exchange.AwaitJobs, m *member) (err error)
 	wait, stop := m.untilRecorded(wait, x.Identity)
 	defer stop()
 	var early *earlyClaim
-	if x.Claim != nil && m.instance.HasFormat(replica.FormatDeduplicated) {
+	if x.Claim != nil && m.instance.hasFormat(replica.FormatDeduplicated) {
 		early = &earlyClaim{command: *x.Claim, interrupt: cancel}
 	}
 	x.Ready, err = m.awaitOffer(wait, 1, early)

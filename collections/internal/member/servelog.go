@@ -213,14 +213,12 @@ func readItems(x *exchange.LogFetch, v *logread.View) error {
 	return nil
 }
 
-// admissibleKeys returns the keys with which a claim may admit items. Members of v0.4 give logread.MissingKey to an item whose field has
-// another case, and the items of one key must never be open under two hashes. Such items therefore get their own key only in
-// replica.Format5, and only once the earlier items with logread.MissingKey have finished.
+// admissibleKeys returns the keys with which a claim may admit items. Before replica.Format5, an item whose field has another case
+// got logread.MissingKey, and the items of one key must never be open under two hashes. Such items therefore get their own key only
+// once the earlier items with logread.MissingKey have finished.
 func admissibleKeys(ctx context.Context, m *member, group string, keys []uint64, inexact []int) ([]uint64, error) {
-	if !m.instance.HasFormat(replica.Format5) {
-		if _, err := m.propose(ctx, &proposal{kind: control, command: replica.Command{Format: replica.Format5}}); err != nil {
-			return nil, err
-		}
+	if err := m.convert(ctx, true); err != nil { // the conversion marks the earlier items
+		return nil, err
 	}
 	m.inspect(func(sm *stateMachine) {
 		if w := sm.data.Log().Workers(group); w != nil && w.HasOpenFromEarlierFormat(logread.MissingKey) {

@@ -31,8 +31,8 @@ func serveWrite(ctx context.Context, m *member, x *exchange.Write) error {
 			r.Value, r.Type = replica.Value{}, "" // the worker already has the job's value
 		}
 	}
-	x.Managed = (m.Kind == engine.KindQueue || m.Kind == engine.KindLog) && m.instance.HasFormat(replica.FormatManaged)
-	x.Deduplicates = m.instance.HasFormat(replica.FormatDeduplicated)
+	x.Managed = (m.Kind == engine.KindQueue || m.Kind == engine.KindLog) && m.instance.hasFormat(replica.FormatManaged)
+	x.Deduplicates = m.instance.hasFormat(replica.FormatDeduplicated)
 	if firstClaim := slices.IndexFunc(x.Commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) }); firstClaim >= 0 && m.Kind == engine.KindQueue {
 		describeClaims(x, m, firstClaim)
 		m.offers.Settle(len(x.Commands) - firstClaim)
@@ -72,28 +72,15 @@ func serveMany(ctx context.Context, x *exchange.Write, m *member) error {
 
 // applyForClient executes a client's command on a proxy, and adds the steps that need a replica.
 func (c *member) applyForClient(ctx context.Context, cmd replica.Command) (res *exchange.Reply, version groups.Index, err error) {
-	isPush := func(op replica.Op) bool { return op.Act == replica.Push || op.Act == replica.Schedule }
-	switch {
-	case c.Kind == engine.KindQueue && len(cmd.Do) > 0 && isPush(cmd.Do[0]):
-		var full bool
-		res, full, version, err = c.PushAll(ctx, cmd)
-		if full {
-			res = &exchange.Reply{Result: replica.Result{Problem: replica.QueueFull}}
-		}
-		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {
-			c.awaitFailed(ctx)
-		}
-	case c.Kind.Rows == replica.KindTable && cmd.V3 && !c.supportsV3():
+	if c.Kind.Rows == replica.KindTable && cmd.V3 && !c.supportsV3() {
 		cmd.Do = slices.Clone(cmd.Do)
 		for i := range cmd.Do {
 			if op := &cmd.Do[i]; op.Act == replica.Edit {
 				op.TTL = c.RemainingTTL(op.Key)
 			}
 		}
-		fallthrough
-	default:
-		res, version, err = c.Apply(ctx, cmd)
 	}
+	res, version, err = c.Apply(ctx, cmd)
 	if errors.Is(err, errTypesUnknown) {
 		return &exchange.Reply{Result: replica.Result{Problem: replica.UnknownTypes}}, 0, nil
 	}

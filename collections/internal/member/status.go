@@ -46,7 +46,7 @@ func (c *replicaView) summary() exchange.Status {
 	s.Reason = s.Group.Reason
 	s.Version = s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
-	s.Deduplicates = c.instance.HasFormat(replica.FormatDeduplicated)
+	s.Deduplicates = c.instance.hasFormat(replica.FormatDeduplicated)
 	s.Sources = int(c.instance.sources.Get())
 	return s
 }
@@ -73,7 +73,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}
 	if len(schema.Types) > 1 && !c.supportsV3() {
-		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
+		s.Note = "v0.2 has stored the collection, and not all members have returned since: writes remove the fields that their program does not know"
 	}
 	if c.Kind == engine.KindLog {
 		c.describeLog(&s)

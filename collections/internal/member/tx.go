@@ -107,6 +107,9 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		if err := c.EnsureDeclared(ctx); err != nil {
 			return 0, err
 		}
+		if err := c.convert(ctx, false); err != nil { // the copy must have the format in which the commit is applied
+			return 0, err
+		}
 		if err := c.completeSchema(ctx); err != nil { // fieldLoss needs the types with which the commit is applied
 			return 0, err
 		}
@@ -342,7 +345,11 @@ func (t *txn) stage(cmd *replica.Command, now int64) exchange.Reply {
 	if t.err != nil {
 		return exchange.Reply{}
 	}
-	cmd.Format = cmd.NeededFormat()
+	cmd.TranslateFailed()
+	if t.downgrade && cmd.NeedsConversion() {
+		t.Abort(t.unconvertedError())
+		return exchange.Reply{}
+	}
 	at := replica.LogPosition{Version: t.copy.data.Applied().Version + 1, Time: now}
 	w := exchange.Reply{Result: t.copy.data.Apply(at, t.compatible(cmd))}
 	w.Type = t.copy.data.Schema().Type(w.Value.Type)

@@ -85,7 +85,8 @@ type State struct {
 	Online bool
 	Reason string
 	// HasData reports whether the replica has been online or holds stored data, so that stale reads are meaningful.
-	HasData      bool
+	HasData bool
+	// Deduplicates is read only by clients of v0.14.
 	Deduplicates bool
 	// Time is the group's time in Unix nanoseconds, or zero if it is unknown.
 	Time    int64

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"math"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -51,10 +50,7 @@ func TestEveryActionHasRow(t *testing.T) {
 	for i, row := range actionTable {
 		act := Action(i)
 		name, exists := declared[act]
-		listed := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(releasedActions))...), func(span [2]Action) bool {
-			return span[0] <= act && act <= span[1]
-		})
-		for place, found := range map[string]bool{"actionTable": row != actionInfo{}, "releasedActions": listed, "samples": sampled[act]} {
+		for place, found := range map[string]bool{"actionTable": row != actionInfo{}, "samples": sampled[act]} {
 			switch {
 			case exists && !found:
 				t.Errorf("%s is missing from %s", name, place)

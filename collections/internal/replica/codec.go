@@ -2,7 +2,6 @@ package replica
 
 import (
 	"encoding/binary"
-	"errors"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -24,9 +23,6 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 	return codec.Resolve(c.Codec, description)
 }
 
-// errNeedlessFormat enforces that only the use of a new feature prevents a rollback.
-var errNeedlessFormat = errors.New("the command uses no feature of its format")
-
 // Append implements codec.Codec. The rest of the command is followed by one of two trailers, or by none:
 //
 //	Identity, length (1 byte), levelIdentity
@@ -34,13 +30,11 @@ var errNeedlessFormat = errors.New("the command uses no feature of its format")
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	dst, err := c.appendBody(dst, v)
 	start := len(dst)
-	switch {
+	switch format := max(v.Format, v.Identity.format()); {
 	case err != nil:
 		return dst, err
-	case v.Format > Format6 && v.Format > v.NeededFormat():
-		return dst, errNeedlessFormat
-	case v.Format != 0:
-		dst = wirefmt.Append(dst, &formatTrailer{v.Format, v.Identity})
+	case format != 0:
+		dst = wirefmt.Append(dst, &formatTrailer{format, v.Identity})
 		return append(binary.BigEndian.AppendUint16(dst, uint16(len(dst)-start)), levelFormat), nil
 	case v.Identity != nil:
 		dst = wirefmt.Append(dst, v.Identity)

@@ -47,13 +47,13 @@ const (
 	// command is downgraded to version 2.
 	Edit Action = 24
 
-	// SetQuota stores the quota of a collection of any kind; see [SetQuotaOp]. Replicas of v0.3 ignore it.
+	// SetQuota stores the quota of a collection of any kind; see [SetQuotaOp].
 	SetQuota Action = 25
 
 	lastV3 = SetQuota // later actions need Command.Managed
 
 	// Operations on managed queues.
-	Activate         Action = 26 // only makes the queue managed; see Command.Managed
+	Activate         Action = 26 // only in stored logs; it makes the queue managed
 	Enqueue          Action = 27 // see EnqueueOp
 	Fail             Action = 28 // see FailOp
 	Detach           Action = 29 // see DetachOp
@@ -97,18 +97,15 @@ type Command struct {
 
 	// Managed is set if the command needs [FormatManaged], and makes a queue managed. It implies V3.
 	//
-	// Managed is not part of the codec's description, because the group would then lock earlier releases out of every
-	// collection as soon as all members are upgraded. It is encoded as an invalid value of V3 instead, so an earlier
-	// release skips the whole command rather than executing a part of it. Package collections keeps those releases out of
-	// a managed queue.
+	// Managed is not part of the codec's description, which is stored and must not change. It is encoded as an invalid value of V3.
 	Managed bool `mosaik:"-"`
 
 	// Identity deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
-	// managed. Like Managed, Identity is not part of the codec's description, and earlier releases cannot decode the command.
+	// managed. Like Managed, Identity is not part of the codec's description.
 	Identity *Identity `mosaik:"-"`
 
-	// Format raises the format of the collection, unless it is zero. It must be at least NeededFormat. It is not part of the
-	// codec's description either.
+	// Format raises the format of the collection, unless it is zero. The codec raises it to what Identity needs. It is not
+	// part of the codec's description either.
 	Format Format `mosaik:"-"`
 }
 

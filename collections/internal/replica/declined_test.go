@@ -20,7 +20,7 @@ func TestDeclineCommands(t *testing.T) {
 	for offset := uint64(2); offset < 2*MaxGaps+100; offset += 2 {
 		for _, cmd := range DeclineCommands(item(offset)) {
 			want(offset, "applied") // a crash leaves no false duplicate
-			cmd.Format = cmd.NeededFormat()
+			cmd.Format = cmd.storedFormat()
 			r.Apply(LogPosition{r.Applied().Version + 1, 1}, &cmd)
 		}
 		want(offset, "forgotten")

@@ -195,11 +195,6 @@ func (t *Table) ownsRow(op *operation) bool {
 	return ok && e.value.token == op.token() && !e.value.revoked
 }
 
-// OwnsEntry reports whether the lease of an UpdateEntry is valid.
-func (r *Replica) OwnsEntry(update *Op) bool {
-	return r.kind == KindTable && r.Table().ownsRow(new(update.plain()))
-}
-
 func (t *Table) putEphemeral(r *Replica, op *operation, typ uint16, res *Result) {
 	if t.tree.get(op.key) != "" {
 		res.Problem = CheckFailed

@@ -23,7 +23,7 @@ func TestEntryLeasesSurviveSnapshots(t *testing.T) {
 			RenewEntriesCommand(1, tokens, ttl).Do[0], ExtendEntryOp(string(put.Key), [ProofSize]byte{}, tokens[i], ttl),
 		}
 		c := NewCommand(typ, ops[rng.IntN(len(ops))])
-		c.Format = c.NeededFormat()
+		c.Format = c.storedFormat()
 		if c.AddsData() != c.StartsWith(Put, PutEphemeral) {
 			t.Fatalf("action %d is misclassified for a full disk", c.Do[0].Act)
 		}

@@ -1,10 +1,14 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
+import (
+	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+)
 
 // Format is the level of a collection's state and commands. It only increases, with a command that has a higher
-// [Command.Format]. A release that does not know the format can neither apply that command nor read later snapshots, so package
-// collections keeps such releases out of the collection.
+// [Command.Format]. Package member converts a collection to [LatestFormat] before it sends any other command. The lower formats
+// remain, because a stored command must yield the same state and the same snapshot as when it was committed.
 //
 // Each format includes the lower ones. The formats below Format5 are not encoded as numbers: they follow from [Command.Managed] and
 // [Command.Identity], and from the state that these create. Command.Format is zero for them.
@@ -21,14 +25,14 @@ const (
 	//   - the count of dropped dead letters;
 	//   - for logs, the permanence of expiry and the mark of an estimated position.
 	Format5 Format = 5
-	// Format6 adds the features that docs/reference/compatibility.md lists for it.
+	// Format6 adds schedules, results, trims, protected retention and [Identity.Batch].
 	Format6 Format = 6
-	// Format7 adds the features that docs/reference/compatibility.md lists for it.
+	// Format7 adds the outcomes of steps, job numbers, the bounds of batches and ephemeral entries.
 	Format7 Format = 7
-	// Format8 adds the features that docs/reference/compatibility.md lists for it.
+	// Format8 adds the digests of steps and UpdateEntry.
 	Format8 Format = 8
 
-	// LatestFormat is the highest format that this release supports. CONTRIBUTING.md describes how to add one.
+	// LatestFormat is the format to which collections are converted.
 	LatestFormat = Format8
 )
 
@@ -41,10 +45,10 @@ func (f *Format) Fields(c *wirefmt.Coder) {
 }
 
 // Format returns the format of the collection.
-func (r *Replica) Format() Format { return max(r.format, ImpliedFormat(r.Managed(), r.Deduplicates())) }
+func (r *Replica) Format() Format { return max(r.format, impliedFormat(r.Managed(), r.Deduplicates())) }
 
-// ImpliedFormat returns the lowest format that has the given features.
-func ImpliedFormat(managed, deduplicates bool) Format {
+// impliedFormat returns the lowest format that has the given features.
+func impliedFormat(managed, deduplicates bool) Format {
 	switch {
 	case deduplicates:
 		return FormatDeduplicated
@@ -55,19 +59,14 @@ func ImpliedFormat(managed, deduplicates bool) Format {
 	}
 }
 
-// ResultingFormat returns the format that a collection has at least after the command.
-func (c *Command) ResultingFormat() Format {
-	return max(c.Format, ImpliedFormat(c.Managed, c.Identity != nil))
-}
-
-// CommandFormat returns the ResultingFormat of an encoded command, and at least floor. It decodes the command only if the
-// trailer indicates a higher format.
+// CommandFormat returns the format that a collection has after an encoded command, and at least floor. It decodes the command
+// only if the trailer indicates a higher format.
 func CommandFormat(src []byte, floor Format) Format {
 	if len(src) < 3 {
 		return floor
 	}
 	level := src[len(src)-1]
-	indicated := ImpliedFormat(level == levelManaged, level == levelIdentity)
+	indicated := impliedFormat(level == levelManaged, level == levelIdentity)
 	if start, _ := formatTrailerBounds(src); level == levelFormat && start >= 0 {
 		indicated = Format(src[start])
 	}
@@ -93,39 +92,29 @@ func (r *Replica) raiseFormat(f Format) {
 	r.format = f
 }
 
-// NeededFormat returns the format without which the command cannot be executed.
-func (c *Command) NeededFormat() Format {
-	if c.Identity.isStrictStep() || c.StartsWith(UpdateEntry) {
-		return Format8
-	}
-	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= ExtendEntry) {
+// format returns the lowest [Command.Format] with which all fields of o are encoded. o may be nil.
+func (o *Identity) format() Format {
+	switch {
+	case o == nil:
+		return 0
+	case o.Step != nil:
 		return Format7
-	}
-	if c.hasFormat6QueueOp() || c.needsLogFormat6() {
+	case o.Batch != nil:
 		return Format6
-	}
-	if (c.Identity != nil && c.Identity.Batch != nil) || (len(c.Do) > 0 && c.Do[0].Act == CheckAdds) {
-		return Format6
-	}
-	if (c.Identity != nil && (c.Identity.Item != nil || c.Identity.After != 0)) || (len(c.Do) > 0 && c.Do[0].Act == DeleteSource) {
+	case o.Item != nil, o.After != 0, o.Name != "":
 		return Format5
+	default:
+		return 0
 	}
-	return 0
 }
 
-// PreferredFormat returns the format in which the command has its whole effect. If that is higher than NeededFormat, the command
-// still works as in earlier releases without it.
-func (c *Command) PreferredFormat() Format {
-	if c.Identity != nil && c.Identity.Name != "" {
-		return Format5
-	}
-	for i := range c.Do {
-		op := c.Do[i].plain()
-		if (op.act == SeekCursor || op.act == SeekWorkers) && op.estimated() {
-			return Format5
-		}
-	}
-	return c.NeededFormat()
+// NeedsConversion reports whether a version 2 replica would execute the command, but ignore a part of its meaning: its Identity,
+// the type that must hold a removed JSON value, or the import of a failed job.
+func (c *Command) NeedsConversion() bool {
+	return c.Identity != nil || c.Managed || slices.ContainsFunc(c.Do, func(op Op) bool {
+		removes := op.Act == PopMin || op.Act == PopMax || op.Act == Remove
+		return (removes && op.Value != "") || (op.Act == Push && op.To == TopPriority)
+	})
 }
 
 // extensionFields reads or writes what a snapshot of Format5 has after the fields of earlier formats.

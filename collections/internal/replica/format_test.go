@@ -1,60 +1,43 @@
 package replica
 
 import (
-	"errors"
 	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
-// releasedActions has the actions of each format since Format6, which includes the earlier ones. A released row must not change.
-var releasedActions = map[Format][][2]Action{
-	Format6: {{1, 44}, {64, 78}, {80, 83}},
-	Format7: {{84, 89}},
-	Format8: {{90, 90}},
-}
-
-// A program that uses no new feature must stay able to roll back.
-func TestOnlyNewFeaturesRaiseFormat(t *testing.T) {
-	identities := []*Identity{nil, {Mode: ByKey}, {Mode: BySource, Name: "s", Sequence: 2, After: 1}}
-	check := func(format Format, op Op) {
-		for _, identity := range identities {
-			c := NewCommand(0, op)
-			c.Identity = identity
-			if needed := c.NeededFormat(); needed > format || (format > Format6 && needed != format) {
-				t.Errorf("action %d of format %d needs format %d", op.Act, format, needed)
-			}
-			if preferred := c.PreferredFormat(); preferred > max(c.NeededFormat(), Format5) {
-				t.Errorf("action %d prefers format %d without needing it", op.Act, preferred)
-			}
-			c.Format = format + 1
-			if _, err := Codec().Append(nil, &c); !errors.Is(err, errNeedlessFormat) {
-				t.Errorf("encoding action %d in format %d: %v", op.Act, c.Format, err)
-			}
+// storedFormat returns the lowest format in which a command has its effect. Stored logs have commands in that format.
+func (c *Command) storedFormat() Format {
+	f := c.Identity.format()
+	if c.Identity != nil && c.Identity.IsPlain() {
+		f = 0
+	}
+	if c.Identity != nil && c.Identity.Step != nil && c.Identity.Digest&shapeStrict != 0 {
+		f = Format8
+	}
+	for _, op := range c.Do {
+		switch act := op.Act; {
+		case act == UpdateEntry:
+			f = Format8
+		case act >= NumberJobs && act <= ExtendEntry:
+			f = max(f, Format7)
+		case act >= Pause && act <= TickSchedule, act == SetPolicy && op.To != "", act == CheckAdds,
+			act.needsLogFormat6(), act == OpenWorkers && op.With != 0:
+			f = max(f, Format6)
+		case act == DeleteSource:
+			f = max(f, Format5)
 		}
 	}
-	for format := Format6; format <= LatestFormat; format++ {
-		spans, ok := releasedActions[format]
-		if !ok {
-			t.Errorf("releasedActions lacks format %d", format)
-		}
-		for _, span := range spans {
-			for act := span[0]; act <= span[1]; act++ {
-				check(format, Op{Act: act})
-				check(format, Op{Act: act, Key: "k", To: "t", Value: "v", At: 1, With: 1, TTL: 1})
-			}
-		}
-	}
+	return f
 }
 
 // The format guard relies on reading from a command the format that it gives the state.
 func TestEncodedFormats(t *testing.T) {
-	commands := []Command{{}, {V3: true}, {Managed: true}, {Identity: &Identity{Mode: ActivateOnly}}, {Format: Format5}, {Format: Format6}}
-	for format := Format6 + 1; format <= LatestFormat; format++ {
-		for _, span := range releasedActions[format] {
-			commands = append(commands, Command{Format: format, Do: []Op{{Act: span[0]}}})
-		}
-	}
-	for _, c := range commands {
-		r, want := New(KindQueue), c.ResultingFormat()
+	for want, c := range map[Format]Command{
+		0: {V3: true}, FormatManaged: {Managed: true}, FormatDeduplicated: {Identity: &Identity{Mode: ActivateOnly}},
+		Format5: {Format: Format5}, Format6: {Format: Format6}, Format7: {Format: Format7}, Format8: {Format: Format8},
+	} {
+		r := New(KindQueue)
 		r.Apply(LogPosition{Version: 1}, &c)
 		raw, err := Codec().Append(nil, &c)
 		if err != nil {
@@ -68,6 +51,19 @@ func TestEncodedFormats(t *testing.T) {
 		v2 := []byte{0, 0, 0, 1, byte(Put), 0, 0, 0, 0, 0, last} // ends with the TTL
 		if got := CommandFormat(v2, 0); got != 0 {
 			t.Errorf("the command %x of v0.2 has format %d", v2, got)
+		}
+	}
+}
+
+// A merge neither counts the conversion as a write nor drops it, whatever the winner has done.
+func TestConversionInMerge(t *testing.T) {
+	for _, kind := range []Kind{KindTable, KindList, KindQueue, KindKeyedLock, KindLog} {
+		c, r, s := Command{Format: LatestFormat}, New(kind), Screen{Kind: kind, AfterRecovery: true}
+		res := r.Apply(LogPosition{Version: 1}, &c)
+		s.Observe(nil)
+		replaced := s.Filter(&c)
+		if effect := c.Effect(&res, false); r.Format() != LatestFormat || effect != grouphistory.EffectNoWrite || replaced {
+			t.Errorf("kind %d: format %d, effect %v, replaced %t", kind, r.Format(), effect, replaced)
 		}
 	}
 }

@@ -76,12 +76,16 @@ type Identity struct {
 	Call, Input any
 }
 
+// IsPlain reports whether o, which may be nil, has no condition, and is not the identity of an item, a batch or a step.
+func (o *Identity) IsPlain() bool {
+	return o == nil || (o.After == 0 && o.Item == nil && o.Batch == nil && o.Step == nil)
+}
+
 // IsCallerSlot reports whether o, which may be nil, is the slot of a remote caller instead of a handle's own slot. Only such a
-// slot has a Digest. Replicas of v0.9 and earlier store that without comparing it, which changes their results but not their state.
+// slot has a Digest.
 func (o *Identity) IsCallerSlot() bool { return o != nil && o.Mode == BySlot && o.Digest != 0 }
 
-// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item, Batch or
-// Step is set.
+// Fields implements [wirefmt.Message]. It covers what a lookup needs.
 func (o *Identity) Fields(c *wirefmt.Coder) {
 	mode := o.Mode
 	switch {
@@ -173,8 +177,7 @@ func (c *Command) IsFinal(res *Result) bool {
 	}
 }
 
-// Deduplicates reports whether a command with an Identity has activated deduplication. Earlier releases cannot read such a
-// collection.
+// Deduplicates reports whether the replica has applied a command with an Identity or a Format, or is a log.
 func (r *Replica) Deduplicates() bool { return r.dedup != nil }
 
 // Recorded returns the result that a command with o would have because it is or may be a repetition. It returns false

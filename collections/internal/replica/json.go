@@ -8,8 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
-// Earlier releases treat JSON values as opaque. A replica therefore looks into them only if it deduplicates, which keeps
-// those releases out of the collection.
+// A replica looks into JSON values only if it deduplicates, because stored commands from before that treat them as opaque.
 
 // sumJSON implements Sum for JSON values.
 func sumJSON(a, b, limit string) (string, Problem) {

@@ -276,20 +276,6 @@ func (l *Log) isExtendedBy(age time.Duration) bool {
 	return l.KeepFor > 0 && (age == 0 || age > l.KeepFor)
 }
 
-// SetsRetention reports whether the command has a SetRetention.
-func (c *Command) SetsRetention() bool {
-	return slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act == SetRetention })
-}
-
-// RaisesAge reports whether a command raises or removes the age limit. Before Format5, that makes expired items readable again.
-func (l *Log) RaisesAge(c *Command) bool {
-	return slices.ContainsFunc(c.Do, func(o Op) bool {
-		op := o.plain()
-		_, age, override := op.retention()
-		return op.act == SetRetention && override && l.isExtendedBy(age)
-	})
-}
-
 // RetentionSet reports whether each limit has been set explicitly.
 func (l *Log) RetentionSet() (bytes, age bool) { return l.bytesSet, l.ageSet }
 

@@ -55,7 +55,7 @@ func (l *testLog) do(ops ...Op) Result {
 	if len(ops) > 0 && (ops[0].Act == Append || ops[0].Act == AppendIf) {
 		cmd.Type = logType.Digest()
 	}
-	cmd.Format = cmd.NeededFormat()
+	cmd.Format = cmd.storedFormat()
 	l.at.Version++
 	res, other := l.replicas[0].Apply(l.at, &cmd), l.replicas[1].Apply(l.at, &cmd)
 	if res != other {

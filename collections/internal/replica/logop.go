@@ -35,16 +35,6 @@ const (
 
 func (a Action) needsLogFormat6() bool { return a >= AppendIf && a <= SetKeepUnread }
 
-// needsLogFormat6 reports whether the command has an operation on a log that needs Format6.
-func (c *Command) needsLogFormat6() bool {
-	for i := range c.Do {
-		if op := &c.Do[i]; op.Act.needsLogFormat6() || (op.Act == OpenWorkers && op.With != 0) {
-			return true
-		}
-	}
-	return false
-}
-
 const (
 	// MaxConsumers limits the number of cursors of a log, and separately the number of its worker groups.
 	MaxConsumers = 1024

@@ -236,7 +236,6 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 		w.administer(op, res)
 	}
 	w.Queue().enforceRetention(w.jobs)
-	r.mayDrop = r.mayDrop || w.jobs.mayDrop
 }
 
 // stopKeys sets StopsKeys, unless the keys of dead letters have already continued.

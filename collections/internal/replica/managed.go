@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
-// A queue becomes managed with its first command that has Command.Managed, and stays managed. Until then it behaves exactly as in
-// v0.3 and writes the same snapshots, so that nodes of both releases can share it. A managed queue differs as follows:
+// A queue becomes managed with its first command that has Command.Managed, an Identity or a Format, and stays managed. Only stored
+// logs and snapshots have queues that are not managed. A managed queue differs as follows:
 //
 //   - It has a Policy, and replicates the Origin and the last error of each job.
 //   - It keeps the claim of a job that is replaced or removed while it is taken; see supersede.
@@ -277,9 +277,6 @@ func (q *Queue) fail(r *Replica, op *operation, j *Job) {
 func (q *Queue) enforceRetention(r *Replica) {
 	q.managed.results.trim(r.applied.Time, q.managed.policy.Results)
 	limit := cmp.Or(q.managed.policy.MaxFailed, r.schema.Capacity, math.MaxUint64)
-	if (q.failed.Len() > 0 && uint64(q.failed.Len()+q.byState[JobTaken].len) >= limit) || uint64(q.byState[JobTaken].len) > limit {
-		r.mayDrop = true
-	}
 	for q.failed.Len() > 0 {
 		due := q.failedDue()
 		expired := due != 0 && due <= r.applied.Time

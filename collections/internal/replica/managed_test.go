@@ -65,7 +65,7 @@ func TestManagedQueueIsDeterministicAndExclusive(t *testing.T) {
 		for step := range tier.Pick(30, 80, 200) {
 			at = LogPosition{at.Version + 1, at.Time + rapid.Int64Range(0, 7e8).Draw(rt, "elapsed")}
 			c := NewCommand(typ, drawQueueOps(rt, claims, at.Time, step >= activateAt)...)
-			c.Format = c.NeededFormat()
+			c.Format = c.storedFormat()
 			result := whole.Apply(at, &c)
 			if other := restored.Apply(at, &c); other != result || snapshotOf(t, restored) != snapshotOf(t, whole) {
 				rt.Fatalf("the replicas differ after %+v: %+v and %+v", c, result, other)

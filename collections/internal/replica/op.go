@@ -2,6 +2,7 @@ package replica
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
@@ -169,12 +170,29 @@ func (o *Op) MayRemove(key string) bool {
 	return o.Act == Clear || o.Act == DeleteRange || ((replaces || o.Act == Delete) && string(o.Key) == key)
 }
 
-// MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the writer must translate such
-// a Push to other operations.
+// MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the member must call
+// [Command.TranslateFailed].
 func (o *Op) MarkFailed() { o.At = 1 }
 
-// MarkedFailed reports whether MarkFailed was called on a Push.
-func (o *Op) MarkedFailed() bool { return o.At == 1 }
+// MarkedFailed reports whether the operation is a Push on which MarkFailed was called.
+func (o *Op) MarkedFailed() bool { return o.Act == Push && o.At == 1 }
+
+// TranslateFailed replaces each Push that is MarkedFailed with a Push at [TopPriority], which creates a failed job, and a
+// SetPriority. It does not modify the previous c.Do.
+func (c *Command) TranslateFailed() {
+	if !slices.ContainsFunc(c.Do, func(op Op) bool { return op.MarkedFailed() }) {
+		return
+	}
+	var ops []Op
+	for _, op := range c.Do {
+		if op.MarkedFailed() {
+			ops = append(ops, Op{Act: Push, Key: op.Key, To: TopPriority, Value: op.Value})
+			op = Op{Act: SetPriority, Key: op.Key, To: op.To}
+		}
+		ops = append(ops, op)
+	}
+	c.Do = ops
+}
 
 // tokenFloor and waits return the arguments of GrantOp.
 func (o *Op) tokenFloor() uint64 { return o.With }

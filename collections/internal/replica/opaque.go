@@ -2,8 +2,8 @@ package replica
 
 import "io"
 
-// Opaque is a replica whose state is hidden from the compiler. Tests of other packages use it to act as a member of an
-// earlier release, because each package that can reach a Replica compiles its B-trees again.
+// Opaque is a replica whose state is hidden from the compiler. Tests of other packages use it to act as a version 2
+// replica, because each package that can reach a Replica compiles its B-trees again.
 type Opaque interface {
 	Apply(LogPosition, *Command) Result
 	Snapshot() io.WriterTo

@@ -25,7 +25,7 @@ type Policy struct {
 	// MaxFailed is the number of failed jobs that are kept. Zero means the capacity of the queue, which may be unlimited.
 	MaxFailed uint64
 
-	// Results is not part of Fields, because earlier releases do not know it.
+	// Results is not part of Fields, because formats below Format6 do not store it.
 	Results ResultPolicy
 }
 

@@ -28,16 +28,6 @@ func flag(set bool) uint64 {
 	return 0
 }
 
-// hasFormat6QueueOp reports whether the command has an operation on a queue that needs Format6.
-func (c *Command) hasFormat6QueueOp() bool {
-	for i := range c.Do {
-		if op := &c.Do[i]; (op.Act >= Pause && op.Act <= TickSchedule) || (op.Act == SetPolicy && op.To != "") {
-			return true
-		}
-	}
-	return false
-}
-
 // Paused reports whether the queue is paused.
 func (q *Queue) Paused() bool { return q.managed != nil && q.managed.paused }
 

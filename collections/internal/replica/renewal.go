@@ -3,8 +3,7 @@ package replica
 import "time"
 
 // The result of a command describes only its last operation. To renew many leases with one command, each CommitCursor therefore
-// adds its own outcome to the result. Earlier releases execute the same operations, and report nothing. No record of the result
-// is kept, so the states of all releases stay equal.
+// adds its own outcome to the result. No record of the result is kept, so it does not affect the state.
 
 // The outcomes of a renewal.
 const (

@@ -11,7 +11,7 @@
 //
 //  1. Package engine encodes the key and the value, and builds a [Command] with one [Op] whose [Action] is [Put]. A command may
 //     also have conditions, and an [Identity] that makes it safe to repeat.
-//  2. Package member checks the command against the members' releases ([Format]), the versions of the value type
+//  2. Package member converts a collection that has an older [Format], and checks the command against the versions of the value type
 //     ([Replica.FieldLoss]) and the quota. It then proposes the command to the group, whose log stores it in the encoding of [Codec].
 //  3. Each member passes the committed command to [Replica.Apply], which first removes expired state. A repetition gets its
 //     recorded result (identity.go), and a command with a Turn may be rejected until it is next (waitqueue.go).
@@ -89,8 +89,6 @@ type Replica struct {
 
 	// dedup is nil until the first command with an Identity or a Format.
 	dedup *dedupTable
-	// mayDrop is set once the failed and taken jobs of a queue reach the limit on dead letters. It is not replicated.
-	mayDrop bool
 	// onRemove is called with the key of each row that is removed from a queue, except by a Clear. It may be nil.
 	onRemove func(key string)
 
@@ -147,10 +145,6 @@ func (r *Replica) Applied() LogPosition { return r.applied }
 // Created returns the time of the first command in Unix nanoseconds. It differs between collections that were bootstrapped
 // separately, and survives a recovery and a restore.
 func (r *Replica) Created() int64 { return r.createdAt }
-
-// MayDrop reports whether the collection has come close to dropping a dead letter since this replica was created. It counts
-// them only from Format5 on.
-func (r *Replica) MayDrop() bool { return r.mayDrop }
 
 // Changed returns the version of the latest change.
 func (r *Replica) Changed() uint64 { return r.changed }

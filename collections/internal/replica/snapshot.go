@@ -61,8 +61,8 @@ func (r *Replica) creations() iter.Seq[Change] {
 	}
 }
 
-// Versions of the snapshot format. A snapshot uses the lowest version that can represent it, so that earlier releases
-// can read it.
+// Versions of the snapshot format. A snapshot uses the lowest version that can represent it, because a replay
+// must yield the snapshots whose hashes the log holds.
 const (
 	snapshotRows         uint8 = 1
 	snapshotJobs         uint8 = 2 // adds the job states of a queue and the wait queue after the rows

@@ -20,7 +20,7 @@ func (d *dedupTest) write(t *testing.T, o Identity) Result {
 	o.Mode, o.ID = BySource, NewRecordID(BySource, o.Name, 0)
 	sent := NewCommand(d.typ, Op{Act: Put, Key: "k"})
 	sent.Identity, sent.Format = &o, Format5
-	sent.Format = max(sent.Format, sent.NeededFormat())
+	sent.Format = max(sent.Format, sent.storedFormat())
 	var cmd Command
 	encoded, _ := Codec().Append(nil, &sent)
 	if err := Codec().Decode(encoded, &cmd); err != nil {

@@ -128,7 +128,7 @@ func TestStepShapeInSnapshots(t *testing.T) {
 		if strict {
 			c.Identity.SetStrict()
 		}
-		c.Format = c.NeededFormat()
+		c.Format = c.storedFormat()
 		return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, c)
 	}
 	released := newDedupTest()
@@ -189,7 +189,7 @@ func TestJobNumbersMatchModel(t *testing.T) {
 			if last := &c.Do[len(c.Do)-1]; last.Act.Pushes() {
 				last.Value = Text(fmt.Sprint(i))
 			}
-			c.Format = c.NeededFormat()
+			c.Format = c.storedFormat()
 			res := r.Apply(at, &c)
 			if c.Do[0].Act == Claim && res.OK {
 				claims = append(claims, JobRef{res.Key, res.Token})

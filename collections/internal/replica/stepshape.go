@@ -8,7 +8,7 @@ import (
 )
 
 // The [Identity.Digest] of a step is its shape, which describes the method and the keys of the write, but not its values. A target
-// compares the shape of a repetition with that of the first write. Zero matches every shape, and v0.8 sends and stores only zero.
+// compares the shape of a repetition with that of the first write. Zero matches every shape, and the steps that v0.8 has stored have only zero.
 //
 // For example, if a step has put the key "a" and its retry puts "b", the retry gets the first outcome with the change OtherKeys.
 //
@@ -104,11 +104,8 @@ func (o *Identity) SetStepMethod(m StepMethod) {
 	}
 }
 
-// SetStrict makes the target of a step keep the shape in its snapshots, which needs Format8. In earlier formats, a replica keeps
-// shapes only in memory, because its snapshot must equal that of v0.8.
+// SetStrict makes a member of v0.14 raise the target of a step to Format8. In lower formats, a replica keeps shapes only in memory.
 func (o *Identity) SetStrict() { o.Digest |= shapeStrict }
-
-func (o *Identity) isStrictStep() bool { return o != nil && o.Step != nil && o.Digest&shapeStrict != 0 }
 
 // compareShapes compares the shapes of two writes with one step.
 func compareShapes(first, repeated uint64) StepChange {

@@ -94,7 +94,7 @@ func (r *Replica) sum(old Value, op *operation, typ uint16) (Value, Problem) {
 			return Value{}, Undecodable
 		}
 	}
-	if own == jsonvalue.Type && !r.Deduplicates() { // as in earlier releases
+	if own == jsonvalue.Type && !r.Deduplicates() { // see json.go
 		return Value{}, NotNumbers
 	}
 	data, problem := Sum(own, data, op.value, op.to)

@@ -110,8 +110,8 @@ type Versions struct {
 // Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.
 func (s *Schema) Versions() *Versions { return s.versions }
 
-// Completion returns the declarations of the companions that the schema lacks, because its types were declared concurrently or by an
-// earlier release. v may be nil.
+// Completion returns the declarations of the companions that the schema lacks, because its types were declared concurrently or without
+// companions. v may be nil.
 func (v *Versions) Completion() []Op {
 	if v == nil {
 		return nil

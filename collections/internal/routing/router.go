@@ -37,8 +37,6 @@ type Config struct {
 	GroupName string
 	// LocalReplica returns the replica on the client's node, or nil if the node has none that the client may use.
 	LocalReplica func() Replica
-	// Deduplicates receives whether the current member deduplicates writes.
-	Deduplicates *atomic.Bool
 }
 
 // Router chooses the member of one client. It is safe for concurrent use.

@@ -208,7 +208,6 @@ func (r *selector) switchTo(next *Route) {
 	if next != nil {
 		r.current = &Route{Local: next.Local, Session: next.Session}
 		r.current.Retired, r.current.retire = context.WithCancel(r.Lifetime)
-		r.Deduplicates.Store(next.Health().Deduplicates)
 	}
 	r.publish(time.Now()) // the calls on the retired route must find the new view
 }
@@ -350,9 +349,6 @@ func (r *selector) finishAttempt(o opened) {
 func (r *selector) publish(now time.Time) {
 	v := &View{Route: r.current, fitness: r.current.fitness(), Changed: make(chan struct{})}
 	v.Spares, v.SparesSettled = r.spares, r.sparesSettled(now)
-	if r.current != nil && r.current.Health().Deduplicates {
-		r.Deduplicates.Store(true)
-	}
 	r.everOnline = r.everOnline || v.Online()
 	if !v.Online() {
 		v.problem, v.Final = r.diagnose(now)

@@ -236,7 +236,7 @@ func TestHTTPServerAvoidsFullMember(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSpaceLab(t, func(t *testing.T, l *spaceLab) {
-		var plain *collections.Map[string, int] // no Go client has activated its deduplication
+		var plain *collections.Map[string, int]
 		for i := range l.members {
 			plain = must(collections.NewMap[string, int](l.Node(i), "plain", collections.ExpectMembers(3), collections.WithStorage(&l.members[i])))
 		}
@@ -252,25 +252,21 @@ func TestHTTPServerAvoidsFullMember(t *testing.T) {
 			return w.Code
 		}
 		gateway := web.Handler(l.Node(3))
-		// Until the first key activates deduplication, the order of the writes depends on their using one member.
-		for _, c := range []struct {
-			withKey  bool
-			rejected int
-		}{{false, 1}, {true, 0}} {
+		for _, withKey := range []bool{false, true} {
 			rejected := 0
 			for i := range l.members { // one of them is the member of the gateway
 				l.members[i].diskFull.Store(true)
-				if put(gateway, c.withKey) != http.StatusOK {
+				if put(gateway, withKey) != http.StatusOK {
 					rejected++
 				}
-				if got := put(web.Handler(l.Node(i)), c.withKey); got != http.StatusInsufficientStorage {
+				if got := put(web.Handler(l.Node(i)), withKey); got != http.StatusInsufficientStorage {
 					t.Errorf("the full member has responded with %d", got)
 				}
 				l.members[i].diskFull.Store(false)
 				time.Sleep(5 * time.Second)
 			}
-			if rejected != c.rejected {
-				t.Errorf("with keys %v: the gateway has rejected %d writes, want %d", c.withKey, rejected, c.rejected)
+			if rejected != 0 {
+				t.Errorf("with keys %v: the gateway has rejected %d writes", withKey, rejected)
 			}
 		}
 	})

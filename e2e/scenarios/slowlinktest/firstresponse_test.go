@@ -29,7 +29,7 @@ func TestRoundTripsOfFirstResponse(t *testing.T) {
 			t.Errorf("got %d, %v after %v; want 1 after 4 round trips of %v", v, err, took, rtt)
 		}
 
-		must(c.Put(t.Context(), "k", 2))(t) // activates deduplication
+		must(c.Put(t.Context(), "k", 2))(t)
 		start = time.Now()
 		writer := must(collections.NewMapClient[string, int](client, "m"))(t)
 		must(writer.Put(t.Context(), "k", 3))(t)

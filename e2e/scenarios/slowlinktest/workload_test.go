@@ -80,7 +80,7 @@ func (w *workload) start() (stop func()) {
 		callers.Go(func() {
 			// A call takes up to three round trips. Repeated loss of one packet can add 1.4 s.
 			limit := 2*time.Second + 4*w.rtt
-			// The first write of a client also declares its types and activates deduplication.
+			// The first write of a client also declares its types.
 			ok := w.checkCall("first "+name, 5*limit, do)
 			for ok && !stopped.Load() {
 				time.Sleep(time.Second)

@@ -133,10 +133,9 @@ func TestFormatGuardIsPermanent(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		c := newGuardCluster(t, 3)
-		c.put(collections.WithSequence(t.Context(), "source", 1))
-		c.expect(5, 1)
+		c.expect(8, 1)
 		c.crash()
-		c.put(collections.WithSequence(t.Context(), "source", 2))
-		c.expect(5, 1)
+		c.put(collections.WithSequence(t.Context(), "source", 1))
+		c.expect(8, 1)
 	})
 }

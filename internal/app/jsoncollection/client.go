@@ -39,8 +39,7 @@ type Client interface {
 // ClientOpener opens a client by name. The client is nil if it returns an error.
 type ClientOpener func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error)
 
-// clientOpenerOf converts the constructor of a client to a [ClientOpener]. Its clients deduplicate writes only if the
-// collection already does, so they never lock earlier releases out of it.
+// clientOpenerOf converts the constructor of a client to a [ClientOpener]. Its clients are passive; see clientopt.Passive.
 func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.Option) (C, error)) ClientOpener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
 		c, err := open(net, name, append(slices.Clip(opts), clientopt.Passive[collections.Option]())...)

@@ -44,7 +44,7 @@ func (w *worker) removeObsolete(ctx context.Context, r *record) error {
 }
 
 // wasDeleted reports whether an epoch that is not r's has ended with a deletion. A later epoch proves that, unless it may
-// come from another history of the map. Only a tombstone does then, which releases before v0.8 do not write.
+// come from another history of the map. Only a tombstone does then, which a map from before v0.8 can lack.
 func (w *worker) wasDeleted(epoch uint64, r *record) bool {
 	meta := w.records.Status().Group
 	merged := slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })

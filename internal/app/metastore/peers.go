@@ -86,7 +86,7 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 			chans.Wait(ctx, changed)
 			continue
 		}
-		backoff.Sleep(ctx, syncTimeout) // Nodes of earlier releases have the tag before they report the map in their store.
+		backoff.Sleep(ctx, syncTimeout) // A node can have the tag before it reports the map in its store.
 		nodes := slices.DeleteFunc(s.statusOf(ctx, s.storageNodes()), unadvertised)
 		s.quorumSeen.Store(len(nodes) > s.opts.Members/2)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
-// Passive returns an option with which a client deduplicates its writes only if the collection already does. Such a client never
-// locks earlier releases out of a collection, unless the caller gives a write an identity. It does not warn about options for
-// replicas, because its opener passes the same options to both.
+// Passive returns an option for the clients of the command and of HTTP servers. At a local replica, such a client deduplicates a
+// write only if the caller gives it an identity. It does not warn about options for replicas, because its opener passes the same
+// options to both.
 func Passive[O ~func(P) error, P interface{ SetPassive() }]() O {
 	return func(options P) error {
 		options.SetPassive()

@@ -90,7 +90,7 @@ func ServeClients(handle any, serve bool) { Backend[Replica](handle).ServeClient
 // Leave removes a replica from its group; see groups.Group.Leave.
 func Leave(ctx context.Context, handle any) error { return Backend[Replica](handle).Leave(ctx) }
 
-// Configure applies settings through a handle with a replica, and activates deduplication.
+// Configure applies settings through a handle with a replica.
 func Configure(ctx context.Context, handle any, s Settings) error {
 	return Backend[Replica](handle).Configure(ctx, s)
 }

@@ -46,7 +46,7 @@ func Jobs(ctx context.Context, c Config, state string, asJSON bool) error {
 			err := writeJobLines(c.Out, jobs)
 			return cmp.Or(readErr, err)
 		}
-		formatted := jobTable(jobs, h.status.Jobs.Managed, time.Now())
+		formatted := jobTable(jobs, time.Now())
 		if readErr != nil {
 			return readErr
 		}
@@ -55,24 +55,19 @@ func Jobs(ctx context.Context, c Config, state string, asJSON bool) error {
 	})
 }
 
-// jobTable formats jobs as a table. Only a managed queue has the columns for the age and the last error.
-func jobTable(jobs iter.Seq[jobInfo], managed bool, now time.Time) string {
-	header := []string{"PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL"}
-	if managed {
-		header = append(header, "AGE", "LAST ERROR")
-	}
+// jobTable formats jobs as a table.
+func jobTable(jobs iter.Seq[jobInfo], now time.Time) string {
 	t := table.Table{AlignLeft: true}
-	t.Row(header...)
+	t.Row("PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL", "AGE", "LAST ERROR")
 	for j := range jobs {
-		until := ""
+		until, age := "", ""
 		if !j.Until.IsZero() {
 			until = "in " + humanize.Duration(j.Until.Sub(now))
 		}
-		row := []string{string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until}
-		if managed {
-			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.Line(j.LastError, maxErrorWidth))
+		if !j.Enqueued.IsZero() {
+			age = humanize.Duration(now.Sub(j.Enqueued))
 		}
-		t.Row(row...)
+		t.Row(string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until, age, names.Line(j.LastError, maxErrorWidth))
 	}
 	return t.String()
 }
@@ -113,14 +108,10 @@ func writeJSON(out io.Writer, v any) error {
 	return enc.Encode(v)
 }
 
-// JobSummary prints the number of jobs in each state. For a managed queue, it also prints the wait of the oldest ready
-// job, the totals and the last error.
+// JobSummary prints the number of jobs in each state, the wait of the oldest ready job, the totals and the last error.
 func JobSummary(ctx context.Context, c Config, asJSON bool) error {
 	return queueKind.withOnline(ctx, c, func(h handle) error {
 		s := h.status.Jobs
-		if !s.Managed {
-			s.OldestReady = 0 // The queue does not store when its jobs were pushed.
-		}
 		if asJSON {
 			type summary struct {
 				status.JobSummary
@@ -146,13 +137,11 @@ func summaryTable(s collections.JobStats) string {
 	t.Row("delayed", humanize.Number(s.Delayed))
 	t.Row("taken", humanize.Number(s.Taken))
 	t.Row("failed", humanize.Number(s.Failed))
-	if s.Managed {
-		if s.Ready > 0 {
-			t.Row("oldest ready", humanize.Duration(s.OldestReady))
-		}
-		t.Row("completed", humanize.Number(s.Completed))
-		t.Row("failed attempts", humanize.Number(s.FailedAttempts))
+	if s.Ready > 0 {
+		t.Row("oldest ready", humanize.Duration(s.OldestReady))
 	}
+	t.Row("completed", humanize.Number(s.Completed))
+	t.Row("failed attempts", humanize.Number(s.FailedAttempts))
 	if !s.LastErrorAt.IsZero() {
 		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.Line(s.LastError, maxErrorWidth))
 	}
@@ -186,9 +175,6 @@ func PurgeFailed(ctx context.Context, c Config) (int, error) {
 
 func applyToFailed(ctx context.Context, c Config, apply func(*jsoncollection.QueueClient, context.Context) (collections.Outcome[int], error)) (n int, err error) {
 	err = queueKind.withOnline(ctx, c, func(h handle) error {
-		if h.status.Jobs.Failed == 0 {
-			return nil // Do not make the queue managed without need.
-		}
 		o, err := apply(asQueue(h), ctx)
 		n = o.Value
 		return err

@@ -228,7 +228,7 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	if a.source == "" {
 		span, err = a.log.Append(ctx, values...)
 	} else {
-		span, err = a.appendAfter(ctx, a.previous, a.stored+1, values)
+		span, err = a.log.Append(collections.WithSequenceAfter(ctx, a.source, a.previous, a.stored+1), values...)
 	}
 	switch {
 	case errors.Is(err, collections.ErrSequenceMissing):
@@ -243,11 +243,6 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	a.result.Appended += n
 	a.result.Last = span.First + uint64(n) - 1
 	return n, nil
-}
-
-// appendAfter appends values with a sequence number, if the log has accepted the number previous.
-func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, values []text) (collections.Span, error) {
-	return a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
 }
 
 func (a *appender) lostError() error {
@@ -267,7 +262,7 @@ func (a *appender) findStored(ctx context.Context) error {
 		case err != nil || !ok:
 			return err
 		}
-		span, err := a.appendAfter(ctx, 1, first, nil) // A repetition returns the original span.
+		span, err := a.log.Append(collections.WithSequenceAfter(ctx, a.source, 1, first), nil...) // A repetition returns the original span.
 		stored := first - 1 + uint64(span.Len())
 		switch {
 		case errors.Is(err, collections.ErrSequenceMissing):

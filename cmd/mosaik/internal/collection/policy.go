@@ -117,15 +117,14 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 			if p, err = q.Policy(ctx); err != nil { // with the defaults filled in
 				return err
 			}
-			s.Jobs.Managed = true
 		}
 		p.Jitter = max(p.Jitter, 0)
 		if asJSON {
 			all := PolicyChange{Values: p, IsSet: func(flag string) bool { return p.ResultTTL > 0 || !strings.Contains(flag, "result") }}
 			return writeJSON(c.Out, struct {
-				Managed bool `json:"managed"`
+				Managed bool `json:"managed"` // for scripts that check whether the policy applies
 				metastore.Policy
-			}{s.Jobs.Managed, all.Settings()})
+			}{true, all.Settings()})
 		}
 		_, err = io.WriteString(c.Out, policyTable(p, s))
 		return err
@@ -134,10 +133,7 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 
 // policyTable formats a policy with the names and the syntax of the flags.
 func policyTable(p collections.JobPolicy, s collections.Status) string {
-	managed, maxAttempts, failedTTL, maxFailed := "no; the policy is not in effect", "set by each worker", "unlimited", "unlimited"
-	if s.Jobs.Managed {
-		managed = "yes"
-	}
+	maxAttempts, failedTTL, maxFailed := "set by each worker", "unlimited", "unlimited"
 	if p.MaxAttempts > 0 {
 		maxAttempts = strconv.Itoa(p.MaxAttempts)
 	}
@@ -148,7 +144,6 @@ func policyTable(p collections.JobPolicy, s collections.Status) string {
 		maxFailed = strconv.Itoa(limit)
 	}
 	t := table.Table{AlignLeft: true}
-	t.Row("managed", managed)
 	t.Row("max-attempts", maxAttempts)
 	t.Row("backoff", p.Backoff.String())
 	t.Row("max-backoff", p.MaxBackoff.String())

@@ -18,8 +18,7 @@ type jobQueue interface {
 	SetPolicy(context.Context, collections.JobPolicy) (collections.Version, error)
 }
 
-// storeMaxAttempts stores Config.MaxAttempts in the policy of a queue. It retries until it succeeds or ctx is done, for
-// example while a member runs a release without managed queues.
+// storeMaxAttempts stores Config.MaxAttempts in the policy of a queue. It retries until it succeeds or ctx is done.
 func (d *daemon) storeMaxAttempts(ctx context.Context, r replica, q jobQueue) {
 	for warned := false; r.When().Online(ctx) == nil; warned = true {
 		err := q.Strong(ctx)

@@ -40,7 +40,7 @@ class Job:
     and does not run its block. canceled is set together with lost, and in a pool also at the timeout and at the end of
     the grace period.
 
-    enqueued (an RFC 3339 time), last_error and trace (see Queue.push) are empty unless the queue is managed. For an
+    enqueued is an RFC 3339 time, and trace is described in Queue.push. For an
     item of a log, key is the offset and enqueued is the time of the append. last_error is the message of the latest
     failed attempt, and traceback has its innermost calls, if any.
     """
@@ -203,7 +203,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         """Add a job and return its key, which is random by default. A job with the same key is replaced.
 
         A full bounded queue evicts a waiting job without an error, possibly this one. push_unique fails instead.
-        trace has the W3C headers traceparent, tracestate and baggage. A managed queue passes them on as Job.trace.
+        trace has the W3C headers traceparent, tracestate and baggage. The queue passes them on as Job.trace.
         """
         return run_blocking(self._core.push(value, key, priority, delay, trace))
 
@@ -237,7 +237,7 @@ class Queue(Collection[AsyncQueue], JobSource):
     def items(self, state: str = "", strong: bool = True) -> Iterator[dict[str, Any]]:
         """Yield jobs in dequeue order, with key, value, priority, state and attempts.
 
-        state selects "ready", "delayed", "taken" or "failed" (dead letters). A managed queue adds enqueued, last_error,
+        state selects "ready", "delayed", "taken" or "failed" (dead letters). The queue adds enqueued, last_error,
         traceback and failed_at where they apply.
         """
         return iterate_blocking(self._core.items(state, strong))
