@@ -200,7 +200,7 @@ func (e *Event) Read(key, newValue, oldValue any) bool {
 
 // EventsOf returns a function that converts the changes of a replica and passes them to yield.
 func (c *Collection) EventsOf(yield func(*Event) bool) func(*replica.Schema, *replica.Change, groups.Index) bool {
-	var hidden *replica.Change // first of the two changes that import a failed job; see appendPush in package member
+	var hidden *replica.Change // first of the two changes that import a failed job; see replica.Command.TranslateFailed
 	return func(s *replica.Schema, x *replica.Change, resume groups.Index) bool {
 		switch top := string(replica.TopPriority); {
 		case x.Priority == top:

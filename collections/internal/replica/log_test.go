@@ -248,6 +248,29 @@ func TestWorkersMatchModel(t *testing.T) {
 	}
 }
 
+// The conversion of a log marks the items that were admitted before it, whose keys may have had another hash.
+func TestConversionMarksOpenItems(t *testing.T) {
+	const key = 7
+	l := newTestLog(t)
+	l.do(OpenWorkersOp("w", "key", 1))
+	l.append("before")
+	job := l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: 1, Keys: []uint64{key}}}, 1).Jobs[0]
+	l.at.Version++
+	for _, r := range l.replicas {
+		r.Apply(l.at, &Command{Format: LatestFormat})
+	}
+	l.append("after")
+	l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: 2, Keys: []uint64{key}}}, 1)
+	l.restore()
+	if !l.log().Workers("w").HasOpenFromEarlierFormat(key) {
+		t.Error("the first item is not marked")
+	}
+	l.do(CompleteOp(JobRef{JobKey("w", job.Offset), job.Token}))
+	if l.log().Workers("w").HasOpenFromEarlierFormat(key) {
+		t.Error("the second item is marked")
+	}
+}
+
 func TestWorkersBoundOpenItems(t *testing.T) {
 	tier.Need(t, tier.CI, "admits 100,000 items")
 	l := newTestLog(t)

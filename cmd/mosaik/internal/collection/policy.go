@@ -133,7 +133,7 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 
 // policyTable formats a policy with the names and the syntax of the flags.
 func policyTable(p collections.JobPolicy, s collections.Status) string {
-	maxAttempts, failedTTL, maxFailed := "set by each worker", "unlimited", "unlimited"
+	maxAttempts, failedTTL, maxFailed := "unlimited", "unlimited", "unlimited"
 	if p.MaxAttempts > 0 {
 		maxAttempts = strconv.Itoa(p.MaxAttempts)
 	}
