@@ -150,6 +150,10 @@ func TestOrderByMatchesAnotherCase(t *testing.T) {
 		appendObjects(t, l, "account", "a", "b", "a")
 		check("12")
 		check("3")
+		appendObjects(t, l, "other", "a", "b")
+		_, ready := takeAll(t, w)
+		expect(t, "4")(ready)
+		checkNote(t, l.Status(), `items without the field "Account"`)
 	})
 }
 

@@ -16,7 +16,7 @@ func TestOptionsListsAllowedMethods(t *testing.T) {
 			client      *client
 			path, allow string
 		}{
-			{all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"}, {all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"},
+			{all, "api/maps/m?key=a", "GET, HEAD, PUT, DELETE, OPTIONS"},
 			{reader, "api/maps/m?key=a", "GET, HEAD, OPTIONS"}, {reader, "api/status", "GET, HEAD, OPTIONS"},
 			{reader, "api/functions/f", "OPTIONS"},
 		} {

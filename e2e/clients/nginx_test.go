@@ -137,13 +137,12 @@ func TestNginxPaths(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs nginx")
 	t.Parallel()
 	for name, c := range map[string]struct {
-		location  string
-		names     string // what the clients report for names with slashes
-		keyInPath int    // status of a PUT with "../roles/ann" in its path; 0 if the change is undetectable
+		location string
+		names    string // what the clients report for names with slashes
 	}{
-		"decoding":  {decoding, "invalid_argument", 0},
-		"reporting": {reporting, "invalid_argument", 400},
-		"manual":    {manualLocation(t), "stored", 200},
+		"decoding":  {decoding, "invalid_argument"},
+		"reporting": {reporting, "invalid_argument"},
+		"manual":    {manualLocation(t), "stored"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -171,10 +170,8 @@ func TestNginxPaths(t *testing.T) {
 					t.Errorf("%s: got %d %s", key, status, text)
 				}
 			}
-			if c.keyInPath != 0 {
-				if status, text := request(t, "PUT", proxy+"api/maps/users/..%2Froles%2Fann", token, "admin"); status != c.keyInPath {
-					t.Errorf("a key in the path: got %d %s, want %d", status, text, c.keyInPath)
-				}
+			if status, text := request(t, "PUT", proxy+"api/maps/users/..%2Froles%2Fann", token, "admin"); status != 400 {
+				t.Errorf("a key in the path: got %d %s, want 400", status, text)
 			}
 			check(t, roles.Strong(t.Context()))
 			check(t, users.Strong(t.Context()))

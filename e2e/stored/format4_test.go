@@ -36,10 +36,17 @@ var format4 = map[string]opener{
 			s, last := m.Status(), found(m.LastSequence(n.ctx, "sales.csv"))
 			return fmt.Sprintf("quota %d, deduplicates %t, sequence %d\n%s", s.Quota, s.Deduplicates, last, export(n, m))
 		}, func() {
-			for _, number := range []uint64{1, 3, 4, 9} {
+			unnamed := collect(m.Sources(n.ctx))[0].Name // Format 4 stores only its hash.
+			equal("the source has no name", strings.HasPrefix(unnamed, "#"), true)
+			add := func(number uint64, isDuplicate bool) {
 				out := must(m.Add(collections.WithSequence(n.ctx, "sales.csv", number), "sold", 1))
-				equal(fmt.Sprint("number ", number, " is a duplicate"), out.Duplicate, number != 3)
+				equal(fmt.Sprint("number ", number, " is a duplicate"), out.Duplicate, isDuplicate)
 			}
+			for _, number := range []uint64{1, 3, 4, 9} {
+				add(number, number != 3)
+			}
+			equal("the source is deleted by its hash", must(m.DeleteSource(n.ctx, unnamed)), true)
+			add(9, false)
 		}}
 	},
 	"documents": func(n *node, name string) section {

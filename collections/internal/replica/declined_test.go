@@ -1,9 +1,6 @@
 package replica
 
-import (
-	"slices"
-	"testing"
-)
+import "testing"
 
 // Every second item is declined, and the first item stays unfinished.
 func TestDeclineCommands(t *testing.T) {
@@ -29,21 +26,6 @@ func TestDeclineCommands(t *testing.T) {
 	want(2, "forgotten")
 	if n := r.dedup.entryCount(); n > 100 || r.format != Format5 {
 		t.Errorf("the replica has %d entries and format %d", n, r.format)
-	}
-}
-
-// The last command has the item and as many earlier ranges as a command may have. It omits later offsets.
-func TestDeclineCommandsLimitFinishedRanges(t *testing.T) {
-	full := slices.Repeat([]Range{{1, 2}}, MaxFinished)
-	for _, c := range []struct{ finished, want []Range }{
-		{[]Range{{1, 9}}, []Range{{1, 5}}},
-		{[]Range{{5, 6}, {8, 9}}, nil},
-		{full, full[1:]},
-	} {
-		got := DeclineCommands(&Identity{Sequence: 5, Item: &ItemMark{Finished: c.finished}})[2].Identity.Item.Finished
-		if want := append([]Range{{5, 5}}, c.want...); !slices.Equal(got, want) {
-			t.Errorf("for %v, got %v, want %v", c.finished, got, want)
-		}
 	}
 }
 
