@@ -15,8 +15,8 @@ func TestHelpGroupsCommands(t *testing.T) {
 			t.Errorf("the help does not list %s exactly once", cmd.Name())
 		}
 	}
-	if _, other, _ := strings.Cut(list, "Other:"); strings.Count(other, "\n") != 3 {
-		t.Errorf("only completion, group and version may have no task:\n%s", list)
+	if _, other, _ := strings.Cut(list, "Other:"); strings.Count(other, "\n") != 2 {
+		t.Errorf("only completion and version may have no task:\n%s", list)
 	}
 }
 

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
@@ -55,35 +53,6 @@ func (c *member) convertFor(ctx context.Context, p *proposal) error {
 	}
 	needed := p.command.NeedsConversion() || slices.ContainsFunc(p.batch, func(cmd replica.Command) bool { return cmd.NeedsConversion() })
 	return c.convert(ctx, needed)
-}
-
-// convert gives the collection replica.LatestFormat. If the group cannot accept that yet, it fails only if needed is set. Each
-// error wraps groups.ErrNotApplied, because the caller's write has not been sent.
-func (c *member) convert(ctx context.Context, needed bool) error {
-	i := c.instance
-	if i.hasFormat(replica.LatestFormat) || (!needed && !c.supportsV3()) {
-		return nil
-	}
-	// The local replica may lack a conversion or a change of the command type. Concurrent calls do not wait for each other's read,
-	// which takes long in an offline group.
-	if err := c.Strong(ctx); err != nil {
-		return fault.AsNotApplied(err)
-	}
-	if !c.supportsV3() {
-		if needed {
-			return c.unconvertedError()
-		}
-		return nil
-	}
-	if err := engine.Acquire(ctx, i.convertSem); err != nil {
-		return err
-	}
-	defer func() { <-i.convertSem }()
-	if i.hasFormat(replica.LatestFormat) {
-		return nil
-	}
-	_, err := c.group.Execute(ctx, replica.Command{Format: replica.LatestFormat})
-	return fault.AsNotApplied(err)
 }
 
 // unconvertedError rejects a command that needs a conversion while the group has the command type of v0.2.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -145,6 +146,35 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 		}
 		return c.checkQuota(ctx, &p.command)
 	}
+}
+
+// convert gives the collection replica.LatestFormat. If the group cannot accept that yet, it fails only if needed is set. Each
+// error wraps groups.ErrNotApplied, because the caller's write has not been sent.
+func (c *member) convert(ctx context.Context, needed bool) error {
+	i := c.instance
+	if i.hasFormat(replica.LatestFormat) || (!needed && !c.supportsV3()) {
+		return nil
+	}
+	// The local replica may lack a conversion or a change of the command type. Concurrent calls do not wait for each other's read,
+	// which takes long in an offline group.
+	if err := c.Strong(ctx); err != nil {
+		return fault.AsNotApplied(err)
+	}
+	if !c.supportsV3() {
+		if needed {
+			return c.unconvertedError()
+		}
+		return nil
+	}
+	if err := engine.Acquire(ctx, i.convertSem); err != nil {
+		return err
+	}
+	defer func() { <-i.convertSem }()
+	if i.hasFormat(replica.LatestFormat) {
+		return nil
+	}
+	_, err := c.group.Execute(ctx, replica.Command{Format: replica.LatestFormat})
+	return fault.AsNotApplied(err)
 }
 
 // sendWrite executes an admitted callerWrite. It downgrades the command if some member does not support it, and declares the

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestRemedyFollowsRejectionCode(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[link.Code]string{
-		link.CodeBadProof: "MOSAIK_SECRET", link.CodeDifferentNetwork: "match exactly", link.CodeIncompatibleVersion: "older program",
+		link.CodeBadProof: "MOSAIK_SECRET", link.CodeDifferentNetwork: "match exactly", link.CodeIncompatibleVersion: "stop all nodes",
 		link.CodeBanned: "Check the logs",
 	} {
 		c := discovery.ContactStatus{Address: "secret.version.example", Err: &link.CloseError{Code: code, Remote: true}}
