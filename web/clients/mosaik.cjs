@@ -1313,7 +1313,7 @@ class Attempts {
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
-        if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
+        if (now >= until || (due === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
           const checkAt = lag ? now + lagCheckInterval : Infinity;
           const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt, checkAt) - now, wake);

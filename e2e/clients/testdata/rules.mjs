@@ -71,13 +71,13 @@ const cases = {
     await soon(keyLock("k", nothing));
   },
 
-  // A waiter that is canceled during the client's first request has nothing to withdraw. A withdrawal could acquire the lock.
+  // A waiter that is canceled during the probe of its path has nothing to withdraw. A withdrawal could acquire the lock.
   async canceled_before_poll() {
     const [waiter, original, urls] = [cancelable(), fetch, []];
     globalThis.fetch = (url, options) => (urls.push(String(url)), original(url, options).finally(waiter.cancel));
-    await assert.rejects(keyLock("k", nothing, { signal: waiter.signal }), { name: "AbortError" });
+    await assert.rejects(net.keyedLock("a/b", "k", nothing, { signal: waiter.signal }), { name: "AbortError" });
     equal(
-      urls.filter((url) => !url.endsWith("/about")),
+      urls.filter((url) => !url.includes("/maps%2Fprobe")),
       [],
     );
   },

@@ -365,7 +365,7 @@ const scenarios = {
         const [head] = String(target[name]).split(/\) \{\n/, 1);
         const required = head.endsWith("options") || (/\}$/.test(head) && !/= \{\}$/.test(head)) ? 1 : 0;
         const args = special[id] ?? special[name] ?? times(target[name].length - required, () => 1);
-        const result = target[name](...args, { signal: stop.signal });
+        const result = target[name](...args, { signal: stop.signal, ...(name === "pushUnique" && { key: 1 }) });
         const outcome = Promise.resolve(result.next?.() ?? result).catch((e) =>
           equal(e, stop.signal.reason, id + ": " + e),
         );
