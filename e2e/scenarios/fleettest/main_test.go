@@ -126,6 +126,7 @@ func (p *pod) start() {
 		mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
 			c.NewHost, c.Key = p.f.fabric.NewHost, p.key()
 			c.Listen, c.Peers = []string{p.addr}, p.seeds
+			c.OpenNetwork = true // the name "shop" resolves to simulated hosts
 			return nil
 		}))(t)
 	p.meta = must(metastore.Open(p.net, metastore.Options{Voter: true, Members: 3, Access: p.access}))(t)
@@ -148,7 +149,7 @@ func (p *pod) start() {
 func (f *fleet) addProgram(addr string) *mosaik.Network {
 	net := must(mosaik.New(f.Context(), "shop", mosaik.WithoutRegistry(), mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
 		c.NewHost, c.Listen = f.fabric.NewHost, []string{addr}
-		c.Peers = []string{"shop"}
+		c.Peers, c.OpenNetwork = []string{"shop"}, true
 		return nil
 	}))(f.T)
 	f.Cleanup(node.Of(net).Kill)
