@@ -203,6 +203,7 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if err := requireSecret(&cfg); err != nil {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
+	cfg.SpansHosts = cfg.Reach != transport.ReachHost || beyondLoopback(&cfg) != ""
 	if cfg.Key == nil {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
