@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -38,15 +39,16 @@ type Divergence[C any] struct {
 // ErrStateGone indicates that the snapshot of a [Divergence] has been released.
 var ErrStateGone = transfer.ErrStateGone
 
-// MergeRepropose selects the default merge policy. When two histories of a group meet, the commands of the losing
-// history are proposed again in the winning history, in order and exactly once. No acknowledged command is lost, but
-// the commands are applied to a state that their callers did not see.
+// MergeRepropose lets two histories of a group merge by themselves, although both have writes. The commands of the losing
+// history are proposed again in the winning history, in order and exactly once, so they are applied to a state that their
+// callers did not see. Pass the option to [Join] on every member, because the log does not record it. Without a merge policy
+// or [AvailabilityFirst], such histories wait for [Group.Merge].
 //
 // A history cannot be proposed again if compaction has removed commands that the other history lacks. If only one
 // history is in that condition, it wins, unless a recovery has replaced it or [ExpectMembers] protects the other one. A loser in that
 // condition is handled as with [MergeSurface], regardless of the policy: its members emit a [Diverged] event and keep a [Divergence]
 // with its final state.
-// With this policy and without [AvailabilityFirst], such a loser on disk merges only on request; see [Group.Merge].
+// With this policy and without [AvailabilityFirst], such a loser on disk merges only on request.
 func MergeRepropose() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.shared = core.MergeRepropose, nil, o.shared|core.PartMerge
@@ -197,6 +199,35 @@ func (b divergedBackup) WriteTo(w io.Writer) (int64, error) {
 	return out.written, err
 }
 
+// savedCommand is a line in the copy of a state machine without snapshots.
+type savedCommand struct {
+	Index   Index           `json:"index"`
+	Command json.RawMessage `json:"command,omitempty"` // for people; missing if encoding/json cannot represent the command
+	Encoded []byte          `json:"encoded"`           // by the group's codec
+}
+
+// commandWriter returns [host.GroupConfig.WriteCommands].
+func commandWriter[C any](c codec.Codec[C]) func([]core.Item, io.Writer) error {
+	return func(items []core.Item, w io.Writer) error {
+		out := json.NewEncoder(w)
+		for i := range items {
+			var d Divergence[C]
+			d.fill(c, items[i:i+1])
+			for j := range d.Commands {
+				encoded, err := c.Append(nil, &d.Commands[j])
+				if err != nil {
+					return err
+				}
+				text, _ := json.Marshal(&d.Commands[j])
+				if err := out.Encode(savedCommand{d.First + Index(j), text, encoded}); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+}
+
 // countingWriter counts the bytes that are written to another writer.
 type countingWriter struct {
 	to      io.Writer
@@ -209,17 +240,15 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Merge merges this member's history with a conflicting history, which must be one of the names in [Status.Conflicts].
+// Merge ends a conflict between this member's history and another, which must be one of the names in [Status.Conflicts].
+// Two histories are in conflict if each has writes that the other lacks; see docs/operate/split-brain.md. One call on any
+// member of either history is enough. It keeps the history that the conflict's note names, and "mosaik merge --keep" can
+// choose the other.
 //
-// Two histories are in conflict if both are on disk and were bootstrapped separately with an [ExpectMembers] of 2 or
-// more. They usually belong to different installations, so they merge only on request. The same holds if the loser is on
-// disk and its log is compacted; see [MergeRepropose]. One call on any member of either
-// history is enough. The merge then follows the group's merge policy: by default, the commands of the losing history
-// are applied after the commands of the winning history. If the loser's log is compacted, its state is discarded,
-// and its members on disk save a backup of it, which their [Status] names. A merge cannot be undone, so back up both histories first.
-//
-// A history on disk that started from a saved state is also in conflict with unrelated histories on disk, however many
-// members it expects. Do not merge a restored history with the history that it replaces; stop the old hosts instead.
+// The merge changes nothing that the kept history has written. A collection also gets those writes of the other history
+// that do not touch the same data. Any other state machine gets none of its commands, unless the group names a merge policy.
+// Members on disk save a copy of what is dropped, which their [Status] names, and all members report it in
+// [Group.Divergences]. A merge cannot be undone.
 //
 // Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. Merge
 // fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. Both histories need a
@@ -230,7 +259,7 @@ func (g *handle) Merge(ctx context.Context, history string) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
 	}
-	if outcome, err := g.host.Merge(ctx, g.done, history); err != nil {
+	if outcome, err := g.host.Merge(ctx, g.done, history, ""); err != nil {
 		return callFailure(op, outcome, err)
 	}
 	return nil

@@ -39,9 +39,9 @@ func (g *handle) Policy() Policy { return policyOf(&g.host.State().Policy) }
 // keep their values. Configure can be called on any member. It returns when this member has applied the change, so the
 // change precedes all later commands. Voters are then promoted or demoted one at a time.
 //
-// The options passed to [Join] apply again if the group is ever bootstrapped again, so update them too. A MergeFunc
-// must also be passed to Join on every member, because functions are not replicated. If the leader has no function,
-// commands are handled as with MergeSurface.
+// The options passed to [Join] apply again if the group is ever bootstrapped again, so update them too.
+// MergeRepropose and MergeFunc must also be passed to Join on every member, because the log records neither that option nor
+// functions. If the leader has no function, commands are handled as with MergeSurface.
 //
 // The error wraps [ErrNotApplied] or [ErrOutcomeUnknown].
 func (g *handle) Configure(ctx context.Context, opts ...Option) error {

@@ -33,7 +33,7 @@ const (
 	CodeCatchingUp Code = "catching-up"
 	// CodeBootstrapping means that the group has no history yet, and that its bootstrap is in progress.
 	CodeBootstrapping Code = "bootstrapping"
-	// CodeTooFewMembers means that a new group is waiting for a quorum of its expected members.
+	// CodeTooFewMembers means that a new group, or a group in memory, is waiting for enough of its expected members.
 	CodeTooFewMembers Code = "too-few-members"
 	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers.
 	CodeOnlyObservers Code = "only-observers"
@@ -218,7 +218,7 @@ const (
 	CodeVotersMissing Code = "voters-missing"
 	// CodeStaleLeader means that a member still acts as the leader of an earlier term.
 	CodeStaleLeader Code = "stale-leader"
-	// CodeSplitBrain means that the group has several histories, which merge when their members connect.
+	// CodeSplitBrain means that the group has several histories, whose members have not met or are merging.
 	CodeSplitBrain Code = "split-brain"
 )
 

@@ -336,7 +336,7 @@ func noteSplitBrain(groups []Group) {
 	for i := range groups {
 		if n := histories[groups[i].ID]; n > 1 && !conflict[groups[i].ID] { // Members report a conflict themselves.
 			groups[i].addNote(CodeSplitBrain, fmt.Sprintf(
-				"the group has %d histories, which merge when their members connect; this one is %s", n, groups[i].History))
+				"the group has %d histories, whose members have not met or are merging; this one is %s", n, groups[i].History))
 		}
 	}
 }

@@ -44,7 +44,7 @@ func openWithFakeGroups(t *testing.T) (n, other *node.Node) {
 func TestLocalRequestsNeedProof(t *testing.T) {
 	t.Setenv(local.Env, t.TempDir()+"/registry")
 	n, other := openWithFakeGroups(t)
-	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history"); err != nil {
+	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history", ""); err != nil {
 		t.Errorf("merge: %v", err)
 	}
 	merge, err := other.Host.Open(t.Context(), n.ID(), "merge/1")

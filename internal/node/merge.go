@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,15 +18,23 @@ const protocolMerge = "merge/1"
 // actionTimeout limits a merge or a similar action. It is shorter than the client's timeout for the response.
 const actionTimeout = 2*stallTimeout - ioTimeout
 
+// mergeRequest has either History or the operator's choice. v0.14 would ignore the choice, and rejects a request without History.
 type mergeRequest struct {
-	Proof   string `json:"proof"`
-	Group   id.ID  `json:"group"`
-	History string `json:"history"`
+	Proof   string       `json:"proof"`
+	Group   id.ID        `json:"group"`
+	History string       `json:"history"`
+	Choice  *mergeChoice `json:"choice,omitempty"`
 }
 
-// Merger is a service that can merge a group's history with a conflicting history, identified by its short name.
+type mergeChoice struct {
+	History string `json:"history"`
+	Keep    string `json:"keep"`
+}
+
+// Merger is a service that can merge a group's history with a conflicting history, identified by its short name. keep is the name
+// of either history, or empty for the one that the group's status recommends.
 type Merger interface {
-	Merge(ctx context.Context, group id.ID, history string) error
+	Merge(ctx context.Context, group id.ID, history, keep string) error
 }
 
 // serveMerge handles a merge request.
@@ -56,7 +65,8 @@ func (n *Node) merge(req mergeRequest) error {
 	if !n.verifyProof(req.Proof) {
 		return errors.New("the node merges histories only for processes of its user on its host")
 	}
-	return withService(n, func(ctx context.Context, m Merger) error { return m.Merge(ctx, req.Group, req.History) })
+	c := cmp.Or(req.Choice, &mergeChoice{History: req.History})
+	return withService(n, func(ctx context.Context, m Merger) error { return m.Merge(ctx, req.Group, c.History, c.Keep) })
 }
 
 // withService calls do with the node's group service, which implements S.
@@ -75,8 +85,11 @@ func withService[S any](n *Node, do func(context.Context, S) error) error {
 }
 
 // MergeOn asks a node of the same user on this host to merge its history of a group with a conflicting history, and
-// waits for the result. The merge may continue after ctx is done.
-func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history string) error {
+// waits for the result; see [Merger]. The merge may continue after ctx is done.
+func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history, keep string) error {
 	req := &mergeRequest{Group: group, History: history}
+	if keep != "" {
+		req.History, req.Choice = "", &mergeChoice{history, keep}
+	}
 	return n.requestLocal(ctx, peer, protocolMerge, req, &req.Proof, io.Discard)
 }

@@ -27,6 +27,7 @@ type InjectedBugs struct {
 	KeepSilentVoters   bool // a silent voter keeps its vote while another voter departs
 	SkipClaims         bool // a member bootstraps without a claim
 	UndoRecoveries     bool // a recovered history loses a merge with the history that it has replaced
+	TrustOldCopies     bool // members forget how far the stores of their peers have come
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed

@@ -196,6 +196,9 @@ func (c *confChanger) onJoin(from id.PeerID, m *wire.Join) {
 // removal may not be durable here. In that case the member is notified on its next request, or by the leader.
 func (c *confChanger) sendRemoved(to id.PeerID, member uint64) {
 	if c.r.disk.pendingCallback() == nil {
+		if p := c.peers[to]; p.introduced() && p.hello.Progress.Held != 0 {
+			c.r.hellos.sendHello(to, false) // tells whether this history has the writes in the member's store
+		}
 		c.send(to, &wire.Removed{HistoryID: c.historyID, Member: member})
 	}
 }

@@ -3,11 +3,9 @@ package core
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
@@ -15,28 +13,17 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-const (
-	orderInterval = 300 * time.Millisecond // a pending merge order is repeated at this interval
-	orderTTL      = 2 * time.Second        // and expires after this time
-)
-
-// conflictDetector keeps two installations that use the same group ID from merging.
+// conflictDetector keeps two histories that both have writes from merging. They are in conflict: neither leader freezes its history
+// for the other or agrees to absorb it until an operator orders that; see order.go. Meanwhile only one of them serves calls, unless
+// both are services or were recovered. This needs no stored state, because it follows from the hellos.
 //
-// A history is protected if it is on disk and expects more than one member. A quorum bootstraps such a group only once,
-// so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
-// leader freezes its history for the other or agrees to absorb it. This needs no extra state, because it follows from
-// the ancestry, the policy and the members. A restore also causes conflicts; see
-// restored_conflict.go. So does a merge that would discard a history on disk, because its log is compacted.
-//
-// Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
-//
-//	a <-> c    Hello       each reports a protected history, so both detect the conflict
-//	b -> a, c  MergeOrder  repeated until the histories have merged or the operator cancels
-//	a <-> c    the protocol in merge.go
+// Histories with writes merge without an order only after a recovery, or if both programs have asked for it. Even then, an order is
+// needed if the merge would discard a compacted log, undo a restore (see restored_conflict.go), or mix two services. A service is a
+// protected history: one on disk that expects more than one member. A quorum bootstraps it only once, so two unrelated ones belong
+// to different installations.
 type conflictDetector struct {
 	component
-	// ordered maps each history that an operator wants to merge with to the time of the last order.
-	ordered map[wire.HistoryID]time.Duration
+	orders map[wire.HistoryID]order // by the other history
 }
 
 // Conflict is a history that does not merge with another one unless an operator orders it.
@@ -45,8 +32,11 @@ type Conflict struct {
 	Peers     []id.PeerID // its connected members, sorted by peer ID
 	Seeded    bool        // it or an ancestor started from a saved state
 	Older     bool        // it was bootstrapped or restored before this member's history, which started empty
-	// Discards is the history whose state a merge would discard. It is zero if the histories are separate installations.
+	// Discards is the history whose compacted log is the only cause of the conflict, or zero.
 	Discards HistoryID
+	// Keep is the history that a merge keeps unless the operator chooses. It is zero on an unjoined member.
+	Keep HistoryID
+	Led  bool // both histories have a leader, which a merge needs
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -55,7 +45,7 @@ type Conflict struct {
 func (c *conflictDetector) protected() bool {
 	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.joiner.initialPolicy.Expect)
 	if !c.inHistory() || expect <= 1 {
-		return false // members that bootstrap alone often create several histories, and those must merge
+		return false
 	}
 	return c.table.Durable() && !c.awaitingMembers()
 }
@@ -96,9 +86,77 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 	return slices.ContainsFunc(e.lineage(h.HistoryID, h.Parents), func(x wire.HistoryID) bool { return slices.Contains(other, x) })
 }
 
-// conflictsWith reports whether the history of a peer conflicts with this member's history.
+// wantsMerges reports whether the program has asked for merges, although they change or drop acknowledged writes.
+func (ms *membership) wantsMerges() bool {
+	return ms.acceptsLoss() || ms.cfg.NamesMergePolicy || ms.cfg.Bugs.MergeAll
+}
+
+// mergesUnasked reports whether both this history and that of a peer want merges. v0.14 wants them all.
+func (c *conflictDetector) mergesUnasked(p *peer) bool {
+	return c.wantsMerges() && (p.announces(wire.MergesUnasked) || !p.announces(wire.KeepsApart))
+}
+
+// isRival reports whether a peer is in another history that has not ended.
+func (c *conflictDetector) isRival(p *peer) bool {
+	return c.inHistory() && c.r.merger.inOtherHistory(p) && !c.hasEnded(p.hello.HistoryID)
+}
+
+// isAutomatic reports whether this history and that of a peer are of a kind that merges without an order.
+func (c *conflictDetector) isAutomatic(p *peer) bool {
+	// v0.14 would apply the old commands in a user's state machine.
+	sparesWinner := p.announces(wire.KeepsApart) || c.r.merger.effects() != nil
+	return c.mergesUnasked(p) || (sparesWinner && c.r.merger.separatedByRecovery(p.hello))
+}
+
+// needsOrder reports whether only an operator may merge this history with that of a peer if the loser has writes.
+func (c *conflictDetector) needsOrder(p *peer) bool {
+	return !c.isAutomatic(p) || c.isOtherInstallation(p.hello) || !c.discardedBy(p).IsZero()
+}
+
+// conflictsWith reports whether the history of a peer is known to conflict with this member's history.
 func (c *conflictDetector) conflictsWith(p *peer) bool {
-	return c.isOtherInstallation(p.hello) || !c.discardedBy(p).IsZero()
+	if !c.isRival(p) || !c.needsOrder(p) || c.isDeleted(p.hello) || c.endsByRestore(p.hello) {
+		return false
+	}
+	loser, winner := c.r.merger.ownWrites(p.hello), c.r.merger.peerWrites(p)
+	if x := c.r.merger.rivalOf(p); x.Local.Outranks(x.Side) {
+		loser, winner = winner, loser
+	}
+	return loser == wire.HasWrites && winner != 0 // until the winner knows that it has writes, it may become the loser
+}
+
+// sidesOf describes both histories in a conflict with a peer.
+func (c *conflictDetector) sidesOf(p *peer) (own, other genesis.Side) {
+	x, h := c.r.merger.rivalOf(p), p.hello
+	serves := func(a, b *wire.Ancestry, o origin) bool {
+		return genesis.BranchOf(a, b).Reason == wire.Ordered || (o.stored && !o.seed.IsZero())
+	}
+	own, other = x.Local, x.Side
+	own.Voters, other.Voters = c.table.Voters(), h.Condition.Voters()
+	own.Serves = c.protected() || serves(&c.ancestry, helloAncestry(h), c.ownOrigin())
+	other.Serves = c.peerProtected(h) || serves(helloAncestry(h), &c.ancestry, c.originOf(h))
+	return own, other
+}
+
+// prevails reports whether users should rely on this history during a conflict with a peer.
+func (c *conflictDetector) prevails(p *peer) bool {
+	own, other := c.sidesOf(p)
+	if c.r.merger.separatedByRecovery(p.hello) {
+		return own.Outranks(other) // the old hosts may have kept their quorum
+	}
+	if restored := !c.ownOrigin().seed.IsZero(); own.Serves && other.Serves && restored != !c.originOf(p.hello).seed.IsZero() {
+		return restored // it has replaced the other history
+	}
+	return own.Prevails(other)
+}
+
+// yieldsTo reports whether a conflict with a peer stops this history from serving calls. After a recovery, merger.replacedBy decides.
+func (c *conflictDetector) yieldsTo(p *peer) bool {
+	if !c.conflictsWith(p) || c.r.merger.separatedByRecovery(p.hello) || p.hello.Joining { // a new member may know only former voters
+		return false
+	}
+	own, other := c.sidesOf(p)
+	return !own.Serves && other.Prevails(own)
 }
 
 // isOtherInstallation reports whether the history of a peer has its own bootstrap or restore, which no merge may undo. h may be nil.
@@ -113,16 +171,16 @@ func (c *conflictDetector) isOtherInstallation(h *wire.Hello) bool {
 func (ms *membership) keepsCompacted() bool {
 	// A fork lists only its first voter until the other survivors have joined, and a merge can be faster than they are.
 	onDisk := ms.table.Durable() || ms.awaitsDurableSurvivor
-	return onDisk && !ms.acceptsLoss()
+	return !ms.acceptsLoss() && (onDisk || !ms.wantsMerges())
 }
 
-// discardedBy returns the history on disk whose state a merge with the history of a peer would discard, or zero if there is none.
+// discardedBy returns the history that keeps its compacted log from a merge with the history of a peer, or zero if there is none.
 func (c *conflictDetector) discardedBy(p *peer) wire.HistoryID {
-	if !c.inHistory() || !c.r.merger.inOtherHistory(p) || c.hasEnded(p.hello.HistoryID) || c.cfg.Bugs.MergeAll {
+	if !c.isRival(p) || c.cfg.Bugs.MergeAll {
 		return wire.HistoryID{}
 	}
 	// The peer's standing is zero until it has this member's hello. The hello does not have its policy, which is normally the same.
-	peerKeeps := p.hello.Heard != 0 && !p.announces(wire.InMemory) && !c.acceptsLoss()
+	peerKeeps := p.hello.Heard != 0 && !c.acceptsLoss() && (!p.announces(wire.InMemory) || !c.wantsMerges())
 	switch x := c.r.merger.rivalOf(p); {
 	case c.keepsCompacted() && x.Local.IsDiscardedBy(x.Side):
 		return c.historyID
@@ -143,18 +201,18 @@ func (c *conflictDetector) blocks(p *peer) bool {
 	return c.conflictsWith(p) && !c.isOrdered(p.hello.HistoryID)
 }
 
-// isOrdered reports whether an operator wants this history to merge with another.
-func (c *conflictDetector) isOrdered(other wire.HistoryID) bool {
-	at, ordered := c.ordered[other]
-	return ordered && c.now-at < orderTTL
-}
-
 // mayRequestGrant reports whether this frozen history may ask a peer's history to absorb it.
 func (c *conflictDetector) mayRequestGrant(p *peer) bool {
 	// The freeze decides whether the commands are reproposed, and the leader that wrote it may have had a shorter log.
 	x := c.r.merger.rivalOf(p)
 	discards := c.mergeState.Key.Compacted && c.keepsCompacted() && x.Local.HasOwnCommands(x.Side) && !c.cfg.Bugs.MergeAll
-	return c.isOrdered(p.hello.HistoryID) || (!c.conflictsWith(p) && !discards)
+	if c.r.merger.withholdsCommands(p) && !c.mergeState.Key.Compacted && c.policy.Merge != MergeSurface {
+		return false // a write has preceded the freeze
+	}
+	if c.orderedToKeep(p.hello.HistoryID, p.hello.HistoryID) || c.r.merger.ownWrites(p.hello) == wire.NoWrites {
+		return true
+	}
+	return !c.needsOrder(p) && (!discards || c.r.merger.withholdsCommands(p))
 }
 
 // vetoed reports whether [Config.MayMerge] postpones all merges.
@@ -164,7 +222,8 @@ func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cf
 func (c *conflictDetector) mayAbsorb(p *peer) bool {
 	// The rank of a service depends on whether it has writes, and it knows that only after it has applied its commands.
 	rankUnknown := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.isUnused()
-	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello) && !rankUnknown
+	allowed := c.orderedToKeep(c.historyID, p.hello.HistoryID) || !c.needsOrder(p) || c.r.merger.peerWrites(p) == wire.NoWrites
+	return allowed && !c.vetoed() && !c.isDeleted(p.hello) && !rankUnknown
 }
 
 // isDeleted reports whether a merge with a peer's history would bring back deleted data; see [Config.Deleted]. Histories
@@ -187,18 +246,31 @@ func (c *conflictDetector) mayMergeInto(p *peer) bool {
 	if c.vetoed() {
 		return false
 	}
-	if c.conflictsWith(p) {
-		return c.isOrdered(p.hello.HistoryID)
+	if c.isOrdered(p.hello.HistoryID) {
+		return true
+	}
+	if c.needsOrder(p) {
+		// Two histories without writes can only agree on the winner once each knows that of the other.
+		return c.r.merger.ownWrites(p.hello) == wire.NoWrites && c.r.merger.peerWrites(p) != 0
 	}
 	return c.related(p.hello, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
 }
 
 // annotateHello adds the fields that the receiver of m needs to detect a conflict.
-func (c *conflictDetector) annotateHello(m *wire.Hello) {
+func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
-	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores | wire.CountsDrops | wire.PrefersProtected
+	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores | wire.CountsDrops | wire.PrefersProtected | wire.KeepsApart
+	if c.wantsMerges() {
+		m.Condition |= wire.MergesUnasked
+	}
+	if c.superseded {
+		m.Condition |= wire.Yielded
+	}
+	if c.isRival(to) {
+		m.Condition |= c.r.merger.ownWrites(to.hello) | wire.VoterCount(c.table.Voters())
+	}
 	if c.inHistory() && !c.table.Durable() {
 		m.Condition |= wire.InMemory
 	}
@@ -227,20 +299,38 @@ func (c *conflictDetector) list() (out []Conflict) {
 		match = func(p *peer) bool { return p.introduced() && slices.Contains(tied, p.hello.HistoryID) }
 	}
 	for _, peerID := range c.bondedIf(match) {
-		g := c.peers[peerID].hello.HistoryID
-		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
+		p := c.peers[peerID]
+		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == p.hello.HistoryID })
 		if i < 0 {
-			h := c.peers[peerID].hello
-			x := Conflict{HistoryID: g, Seeded: !wire.SeedOf(h.Parents).IsZero(), Older: c.predates(h)}
-			if c.inHistory() && !c.isOtherInstallation(h) {
-				x = Conflict{HistoryID: g, Discards: c.discardedBy(c.peers[peerID])}
-			}
-			i, out = len(out), append(out, x)
+			i, out = len(out), append(out, Conflict{})
 		}
-		out[i].Peers = append(out[i].Peers, peerID)
+		peers := append(slices.Clip(out[i].Peers), peerID)
+		if len(peers) == 1 || p.hello.Leader == peerID { // the leader knows its history best
+			out[i] = c.describe(p)
+		}
+		out[i].Peers = peers
 	}
 	slices.SortFunc(out, func(a, b Conflict) int { return bytes.Compare(a.HistoryID[:], b.HistoryID[:]) })
 	return out
+}
+
+// describe returns the conflict with the history of a peer, without its peers.
+func (c *conflictDetector) describe(p *peer) Conflict {
+	h := p.hello
+	x := Conflict{HistoryID: h.HistoryID, Led: c.lead != 0 && !h.Leader.IsZero()}
+	if !c.inHistory() || !c.related(h, c.historyID, c.ancestry.Parents) {
+		x.Seeded, x.Older = !wire.SeedOf(h.Parents).IsZero(), c.predates(h)
+	}
+	if !c.inHistory() {
+		return x
+	}
+	if c.isAutomatic(p) && !c.isOtherInstallation(h) {
+		x.Discards, x.Older = c.discardedBy(p), false
+	}
+	if x.Keep = h.HistoryID; c.prevails(p) {
+		x.Keep = c.historyID
+	}
+	return x
 }
 
 // predates reports whether the data in the history of a peer is older than this member's history.
@@ -296,61 +386,6 @@ func (c *conflictDetector) unrelated(peerIDs []id.PeerID) (all []wire.HistoryID)
 	return all
 }
 
-// onOrder records that an operator wants this history to merge with another.
-func (c *conflictDetector) onOrder(m *wire.MergeOrder) {
-	other := m.Other
-	if other == c.historyID {
-		other = m.Own
-	} else if m.Own != c.historyID {
-		return
-	}
-	if !c.inHistory() || len(c.bondedIf(func(p *peer) bool { return p.announcesHistory(other) })) == 0 {
-		return
-	}
-	if c.ordered == nil {
-		c.ordered = make(map[wire.HistoryID]time.Duration)
-	}
-	maps.DeleteFunc(c.ordered, func(_ wire.HistoryID, at time.Duration) bool { return c.now-at >= orderTTL })
-	c.ordered[other] = c.now
-}
-
-// process repeats the order for a RequestMerge until the two histories have merged.
-func (c *conflictDetector) process(q *Request) (a Response, done bool) {
-	fail := func(outcome Failure, reason string) (Response, bool) {
-		return Response{Request: q, Outcome: q.outcome(outcome), Failure: reason}, true
-	}
-	_, led := c.reachableLeader()
-	other, otherLed := c.r.merger.leaderOf(q.History)
-	bothLed := led && otherLed
-	if bothLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
-		q.since = c.now // the merge is in progress, so the request must not time out
-	}
-	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
-	switch {
-	case c.mergedInto(q.history) == c.mergedInto(q.History):
-		return Response{Request: q}, true
-	case q.canceled:
-		return fail(FailedCanceled, "the request was canceled")
-	case c.historyID != q.history:
-		return fail(FailedOffline, "this member has left its history")
-	case c.dissolution != nil: // the history has ended, and this member is saving its copy
-		return a, false
-	case late && bothLed:
-		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program")
-	case late:
-		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
-	case !bothLed || c.now-q.lastAttempt < orderInterval:
-		return a, false
-	}
-	q.lastAttempt, q.sent = c.now, true
-	m := &wire.MergeOrder{Own: q.history, Other: q.History}
-	c.onOrder(m)
-	for _, peerID := range c.bondedIf((*peer).introduced) {
-		c.send(peerID, m)
-	}
-	return a, false
-}
-
 // conflictsText explains conflicts to an operator. joined reports whether this member is in a history.
 func (c *conflictDetector) conflictsText(all []Conflict, joined bool) string {
 	texts := make([]string, len(all))
@@ -365,31 +400,21 @@ func (c *conflictDetector) conflictsText(all []Conflict, joined bool) string {
 		return "cannot join: history conflict: the group was bootstrapped more than once (" + list + "); " +
 			"give this node bootstrap peers of only one installation"
 	}
-	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s%s", c.historyID[:5], list, conflictCause(&c.ancestry, all))
+	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s: %s", c.historyID[:5], list, ConflictCause(&c.ancestry, all[0]))
 }
 
-// conflictCause completes the sentence of conflictsText.
-func conflictCause(own *wire.Ancestry, all []Conflict) string {
-	if advice := ConflictAdvice(own, all...); advice != "" {
-		return ": " + advice
+// ConflictCause explains why a history does not merge with the one that has the ancestry own.
+func ConflictCause(own *wire.Ancestry, c Conflict) string {
+	switch here := !wire.SeedOf(own.Parents).IsZero(); {
+	case !c.Discards.IsZero():
+		return fmt.Sprintf("a merge would discard the writes that only history %x has, because its log is compacted", c.Discards[:5])
+	case here && c.Seeded:
+		return "the histories were restored separately"
+	case c.Seeded:
+		return fmt.Sprintf("history %x was restored from a backup", c.HistoryID[:5])
+	case here:
+		return "this history was restored from a backup"
+	default:
+		return "each has writes that the other lacks"
 	}
-	return ", because they are on disk and were bootstrapped separately; " +
-		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`
-}
-
-// ConflictAdvice returns the cause and the remedy of conflicts, or an empty string if their histories were only bootstrapped
-// separately. own is the ancestry of this member's history.
-func ConflictAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
-	i := slices.IndexFunc(conflicts, func(c Conflict) bool { return !c.Discards.IsZero() })
-	if i < 0 {
-		return restoreAdvice(own, conflicts...)
-	}
-	loser, winner := conflicts[i].Discards, conflicts[i].HistoryID
-	if winner == loser {
-		winner = own.HistoryID
-	}
-	return fmt.Sprintf("a merge would discard the writes that only history %[1]x has, because its log is compacted; "+
-		`to keep %[2]x, merge them with "mosaik merge" or Group.Merge; to keep %[1]x, stop the hosts of %[2]x and move their data directories away, `+
-		"which discards the writes that only they have, and then recover the groups that have lost their quorum with those hosts; "+
-		"to keep both, give each its own network name", loser[:5], winner[:5])
 }

@@ -15,14 +15,15 @@ import (
 // A member erases its log when it leaves a history that has merged into another. The winner may be lost before the member has its
 // state, so the driver of a durable member first saves a copy, which is temporary unless the merge has dropped writes. Until then the
 // member serves no calls, and stores nothing about the end of its history. After a crash it therefore resumes in that history, and
-// learns of the end again.
+// learns of the end again. A removed member saves a copy in the same way if its history may lack its writes; see oldcopy.go.
 
 // copyRetryInterval is the time between two attempts to save the copy. Each attempt may write the whole state.
 const copyRetryInterval = 10 * time.Second
 
-// dissolution is the state of a member that knows that its history has merged, and has not left it yet.
+// dissolution is the state of a member that knows that its history has merged or has removed it, and has not left it yet.
 type dissolution struct {
-	gone    wire.Gone
+	gone    wire.Gone     // after a removal, only Dropped is set
+	removal bool          // the history continues without this member
 	saving  bool          // the driver is saving the copy
 	saved   bool          // the copy is safe, or the member leaves without one
 	failure string        // why the last attempt to save the copy has failed, or empty
@@ -43,10 +44,48 @@ func (mg *merger) onDissolved(x wire.Gone) {
 		mg.statusChanged()
 	}
 	// The first peer may have restarted, and a later one may know the number.
-	if d := mg.dissolution; d.gone.Dropped.Bound == wire.Uncounted && !d.saving && !d.saved {
+	if d := mg.dissolution; d.gone.Dropped.Bound == wire.Uncounted && !d.saving && !d.saved && !d.removal {
 		d.gone.Dropped = x.Dropped
 	}
 	mg.leaveDissolved()
+}
+
+// onRemovedWithWrites handles the removal of a member whose store may have the last copy of some writes. lost means that the history
+// is known to lack entries of this member.
+func (mg *merger) onRemovedWithWrites(lost bool) {
+	if mg.dissolution != nil {
+		return
+	}
+	mg.dissolution = &dissolution{removal: true}
+	if lost {
+		mg.dissolution.gone.Dropped.Writes = 1 // the number is unknown
+	}
+	mg.statusChanged()
+}
+
+// leaveRemoved saves the copy of a removed member, and then lets it join again.
+func (mg *merger) leaveRemoved() {
+	switch d := mg.dissolution; {
+	case d.saved || mg.r.fetcher.released:
+		mg.dissolution = nil
+		mg.r.rejoin()
+	case mg.hasFinalState():
+		mg.saveCopy(Event{From: mg.historyID, Commands: mg.userIndex, Dropped: d.gone.Dropped})
+	}
+}
+
+// saveCopy asks the driver for the copy that an event describes.
+func (mg *merger) saveCopy(e Event) {
+	if !mg.cfg.Snapshots && !e.Temporary {
+		calls, err := mg.callsAfter(mg.commonIndex)
+		if err != nil {
+			mg.abort(err)
+			return
+		}
+		e.Items = mg.itemsOf(calls)
+	}
+	e.Kind, mg.dissolution.saving = EventSaveCopy, true
+	mg.out.Events = append(mg.out.Events, e)
 }
 
 // proposedDrops returns the number from a Dissolve entry that this member has stored but not delivered. The leader often leaves
@@ -70,6 +109,10 @@ func (mg *merger) leaveDissolved() {
 	if d.saving || (!d.saved && mg.now < d.retryAt) {
 		return
 	}
+	if d.removal {
+		mg.leaveRemoved()
+		return
+	}
 	x, dropped := d.gone, d.gone.Dropped
 	// A member without commands of its own may still have the last copy of the shared ones.
 	mayHaveState := mg.userIndex > 0 || mg.replaying() || !wire.SeedOf(mg.ancestry.Parents).IsZero()
@@ -91,9 +134,8 @@ func (mg *merger) leaveDissolved() {
 	hasOwnCommands := dropped.Writes > 0 && mg.userIndex > mg.findShared(x.Into).Shared && !mg.r.fetcher.released
 	event := Event{From: x.From, Into: x.Into, Commands: mg.userIndex, Dropped: dropped}
 	if needsCopy := (hasOwnCommands && mg.cfg.SavesCopies) || needsTemporaryCopy; needsCopy && !d.saved {
-		d.saving = true
-		event.Kind, event.Temporary = EventSaveCopy, !hasOwnCommands
-		mg.out.Events = append(mg.out.Events, event)
+		event.Temporary = !hasOwnCommands
+		mg.saveCopy(event)
 		return
 	}
 	if hasOwnCommands {
@@ -167,6 +209,13 @@ func (ms *membership) acceptsLoss() bool {
 
 // reason explains why the member is offline.
 func (d *dissolution) reason() reason.Reason {
+	const removed = "removed from the group, which may lack writes of this member: "
+	switch {
+	case d.removal && d.failure != "":
+		return reason.New(status.CodeMergeBlocked, removed+"cannot save a copy of the state: "+d.failure)
+	case d.removal:
+		return reason.New(status.CodeRemoved, removed+"saving a copy of the state")
+	}
 	if d.failure != "" {
 		return reason.Newf(status.CodeMergeBlocked, "merge blocked: this member cannot save a copy of its state "+
 			"before it joins history %x: %s", d.gone.Into[:5], d.failure)

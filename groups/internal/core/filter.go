@@ -2,14 +2,12 @@ package core
 
 import (
 	"encoding/binary"
-	"fmt"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/internal/calls"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -47,7 +45,7 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	if msg.GetTerm() > f.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
 		return
 	}
-	if f.r.election.distrusts(from, msg) {
+	if f.r.election.distrusts(from, msg) || (isElectionMessage(msg) && f.r.stores.suspects(f.peers[from])) {
 		return
 	}
 	if sender == f.lead {
@@ -73,6 +71,12 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	f.r.fetcher.repeatAck(msg)
 }
 
+// isElectionMessage reports whether m requests or grants a vote.
+func isElectionMessage(m *raftpb.Message) bool {
+	t := m.GetType()
+	return t == raftpb.MsgPreVote || t == raftpb.MsgPreVoteResp || t == raftpb.MsgVote || t == raftpb.MsgVoteResp
+}
+
 // acceptable reports whether m is safe to pass to raft.
 func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 	switch m.GetType() {
@@ -93,7 +97,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		if f.hasIndex(m.GetCommit()) {
 			return true
 		}
-		f.abortOnLostEntries(m)
+		f.checkLostEntries(m)
 		return false
 	case raftpb.MsgHeartbeatResp:
 		// Only appends carry entries. The context is the number of a read round, which must have been started.
@@ -127,10 +131,10 @@ func (f *raftFilter) hasIndex(index uint64) bool {
 	return err == nil && index <= last
 }
 
-// abortOnLostEntries stops a durable member if the leader's heartbeat shows that it acknowledged more entries than its
-// log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
-func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
-	last, err := f.log.LastIndex()
+// checkLostEntries makes a durable member rejoin if the leader's heartbeat shows that it acknowledged more entries than its log
+// holds. Synced data has been lost, so its vote cannot be trusted, and the leader would wait for it forever.
+func (f *raftFilter) checkLostEntries(m *raftpb.Message) {
+	_, err := f.log.LastIndex()
 	// hasIndex also returns false if the log is unreadable, or if the member has left its history or failed while it ran raft.
 	if err != nil || !f.inHistory() || f.fatal != nil {
 		return
@@ -139,8 +143,7 @@ func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
 	if !f.cfg.Durable || m.GetTerm() < f.term {
 		return
 	}
-	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(),
-		last, logstore.ErrCorrupt))
+	f.r.stores.rejoinAsOldCopy(m.GetCommit())
 }
 
 // entriesOK reports whether an append is well-formed.

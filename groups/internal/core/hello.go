@@ -133,7 +133,8 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		m.Condition |= wire.HadBackup
 	}
 	p.sentClocks = h.clocks
-	h.r.conflicts.annotateHello(m)
+	h.r.conflicts.annotateHello(m, p)
+	h.r.stores.annotateHello(m, p)
 	h.r.uptime.annotateHello(m, p)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
@@ -220,8 +221,8 @@ func (h *hellos) tick() {
 	}
 	lost := h.inHistory() && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
 	polls := func(p *peer) bool {
-		// Only a hello can reveal a commit index without a leader, a fork, or a history to join or to merge with.
-		if lost || h.isOutsider(p) {
+		// Only a hello can reveal a commit index without a leader, a fork, an old copy, or a history to join or to merge with.
+		if lost || h.isOutsider(p) || h.r.stores.suspects(p) {
 			return true
 		}
 		// A member that is behind compares its lag with the lag of the voters.
@@ -295,7 +296,10 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		if slices.ContainsFunc(h.ancestry.Founders, func(f wire.Member) bool { return f.ID == m.Member && f.Peer == from }) {
 			h.send(from, &wire.Founded{Value: h.ancestry}) // the original may have been lost
 		}
+	case m.HistoryID == h.historyID && h.r.stores.isOldCopy(m):
+		h.r.stores.rejoinAsOldCopy(m.Progress.Seen)
 	case m.HistoryID == h.historyID:
+		h.r.stores.observe(m)
 		if h.table.WasRemoved(m.Member) {
 			h.r.confChanger.sendRemoved(from, m.Member)
 		}

@@ -358,13 +358,17 @@ const (
 	// nothing confirms. Reason is the size of the jump.
 	EventDowntime
 	// EventSaveCopy asks the driver to save the current state, before the member leaves From for Into. The driver has applied the
-	// commands, and responds with a RequestCopySaved.
+	// commands, and responds with a RequestCopySaved. Into is zero if From has removed the member. For a state machine without
+	// snapshots, the driver saves Items.
 	EventSaveCopy
 	// EventDropped reports that the merge of From into Into has dropped acknowledged writes.
 	EventDropped
 	// EventAbsorptionStored reports that this member's disk has the commands of From again, so that its temporary copy is obsolete.
 	// It may be repeated, and the member need not have such a copy.
 	EventAbsorptionStored
+	// EventOldCopy reports that this member's store has lost entries of From, so that it joins again as a new member. Reason has
+	// the evidence.
+	EventOldCopy
 )
 
 // Event is a change to the group's history that is reported to users.

@@ -268,6 +268,8 @@ func (j *joiner) best() (best *wire.Hello) {
 			continue
 		case h.Leader.IsZero() || !j.bondedWith(h.Leader): // only the leader admits members, and requests are not relayed
 			continue
+		case h.Condition&wire.Yielded != 0: // the history serves no calls, and further voters could make it stop the other one
+			continue
 		case j.canApply(h.Types.Last()) != nil: // this program is too old for the history's commands
 			continue
 		case !joinable(h): // the history is in conflict with another, and this member has no reason to prefer it
@@ -356,6 +358,8 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 		// The last voter may need this member's vote until it has synced the removal, and only that voter knows when it has.
 	case j.r.departure.active:
 		j.r.departure.confirm()
+	case j.r.stores.mayOutliveLog(p):
+		j.r.merger.onRemovedWithWrites(p.announces(wire.LacksYourLog))
 	default:
 		j.r.rejoin()
 	}

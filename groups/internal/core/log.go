@@ -38,6 +38,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			out = Apply{}
 		}
 		out.Term = e.GetTerm()
+		r.stores.onDelivering(e)
 		var err error
 		switch {
 		case e.GetType() == raftpb.EntryConfChangeV2:

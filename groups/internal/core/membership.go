@@ -55,8 +55,9 @@ type membership struct {
 	grownAt            time.Duration // time at which this member last learned of another durable member
 	resumed            bool          // the member has restarted and has not had a leader since
 	superseded         bool          // see merger.updateSuperseded
-	unusedUpTo         Index         // no command up to this user index is a write; see merger.hasAppliedWrites
-	effectDue          uint64        // once this raft index is applied, so is the command after unusedUpTo; zero if not determined
+	outnumbered        bool          // see updateOutnumbered
+	regrown            bool          // enough members have been present since the start of the history
+	writeScans         []writeScan   // see merger.hasWritesAfter
 	announcedUnused    bool          // a peer may have a hello with the flag Unused
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
 	dissolution        *dissolution  // nil unless the history has merged into another
@@ -105,7 +106,7 @@ func (ms *membership) caughtUp() bool {
 }
 
 // suspended reports whether this member serves no calls or strong reads, even if the history has a leader.
-func (ms *membership) suspended() bool { return ms.yielded() || ms.awaitingMembers() }
+func (ms *membership) suspended() bool { return ms.yielded() || ms.outnumbered || ms.awaitingMembers() }
 
 // yielded reports whether another history has taken the place of this history.
 func (ms *membership) yielded() bool { return ms.superseded || ms.dissolution != nil }
@@ -153,9 +154,9 @@ func (ms *membership) reachableLeader() (id.PeerID, bool) {
 	return peerID, true
 }
 
-// leaderForCalls is like reachableLeader, but returns no leader once the history has yielded, so that calls and reads wait.
+// leaderForCalls is like reachableLeader, but returns no leader while the history has yielded or is outnumbered, so that calls and reads wait.
 func (ms *membership) leaderForCalls() (id.PeerID, bool) {
-	if ms.yielded() {
+	if ms.yielded() || ms.outnumbered {
 		return id.PeerID{}, false
 	}
 	return ms.reachableLeader()

@@ -51,6 +51,7 @@ type Request struct {
 	Preference Preference
 	Work       Work
 	History    HistoryID
+	Keep       HistoryID // for RequestMerge: this member's history or History
 	Hold       time.Duration
 	Failure    string
 	// MaxWait limits how long a RequestToken waits for the function of an earlier leader, from the start of the leadership.
@@ -162,6 +163,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime, RequestToken, RequestCompare:
 			if q.Kind == RequestPolicy {
 				q.change = r.newID()
+				r.cfg.NamesMergePolicy = r.cfg.NamesMergePolicy || q.Update.Parts&PartMerge != 0
 			}
 			if q.Resolve != nil {
 				r.cfg.Resolve = q.Resolve

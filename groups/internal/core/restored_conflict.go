@@ -1,10 +1,6 @@
 package core
 
-import (
-	"slices"
-
-	"github.com/mosaik-go/mosaik/groups/internal/wire"
-)
+import "github.com/mosaik-go/mosaik/groups/internal/wire"
 
 // A history that started from a backup replaces the history from which the backup was taken. A merge of the two would apply the
 // old commands on top of the newer ones, or discard one of the states. If both are on disk, they are therefore in conflict,
@@ -72,20 +68,10 @@ func (c *conflictDetector) separatedFromPeer(h *wire.Hello) bool {
 	})) > 0
 }
 
-// restoreAdvice returns the cause and the remedy of conflicts in which a history started from a backup, and an empty string for
-// other conflicts. own is the ancestry of this member's history.
-func restoreAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
-	here, there := !wire.SeedOf(own.Parents).IsZero(), slices.ContainsFunc(conflicts, func(c Conflict) bool { return c.Seeded })
-	const remedy = ", or else give each installation its own network name; a merge can overwrite the writes since the restore"
-	switch {
-	case here && there:
-		return "the histories were restored separately; if one replaces the other, stop the old hosts and move their data directories away" + remedy
-	case here:
-		return "this history was restored from a backup; if it replaces the other history, stop the hosts of that history and move their data directories away" + remedy
-	case there && !own.HistoryID.IsZero():
-		return "the other history was restored from a backup; if it replaces this history, stop this host and move its data directory away" + remedy
-	case there:
-		return "one history was restored from a backup; if it replaces the other, stop the old hosts and move their data directories away" + remedy
+// endsByRestore reports whether this member or a peer is stranded, and follows the restored history of the other by itself.
+func (c *conflictDetector) endsByRestore(h *wire.Hello) bool {
+	if c.related(h, c.historyID, c.ancestry.Parents) {
+		return false
 	}
-	return ""
+	return (h.Condition&wire.Stranded != 0 && !c.ownOrigin().seed.IsZero()) || (c.r.recoverer.stranded() && !c.originOf(h).seed.IsZero())
 }

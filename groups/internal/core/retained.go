@@ -3,6 +3,9 @@ package core
 import (
 	"fmt"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
@@ -15,6 +18,8 @@ import (
 type retainedLog struct {
 	ancestry  wire.Ancestry
 	snapshots []uint64 // marker IDs
+	// lastCommand is the raft index of the last committed entry that may hold commands.
+	lastCommand uint64
 }
 
 // retainLog keeps the log of the history that this member is about to leave. It returns false if the log has no commands that
@@ -25,7 +30,7 @@ func (r *Replica) retainLog() bool {
 		return false
 	}
 	r.saveRecord(func() {})
-	r.joiner.retained = &retainedLog{ancestry: r.ancestry}
+	r.joiner.retained = &retainedLog{ancestry: r.ancestry, lastCommand: r.lastCommandUpTo(r.commitIndex)}
 	for _, sn := range r.snapshots.all {
 		r.joiner.retained.snapshots = append(r.joiner.retained.snapshots, sn.id)
 	}
@@ -33,9 +38,30 @@ func (r *Replica) retainLog() bool {
 	return true
 }
 
+// lastCommandUpTo returns the raft index of the last entry up to commit that may hold commands.
+func (ms *membership) lastCommandUpTo(commit uint64) uint64 {
+	first, err := ms.log.FirstIndex()
+	if err != nil {
+		return commit
+	}
+	last := first - 1
+	err = ms.eachEntry(first, commit, func(e *raftpb.Entry) error {
+		if !isControl(e.Data) {
+			last = e.GetIndex()
+		}
+		return nil
+	})
+	if err != nil {
+		return commit
+	}
+	return last
+}
+
 // resumeRemoved restarts a removed member as a new member that keeps the log of its record's history.
 func (r *Replica) resumeRemoved(saved []SavedSnapshot) {
-	r.joiner.retained, r.joiner.lastHistory = &retainedLog{ancestry: r.ancestry}, r.historyID
+	state, _, _ := r.log.InitialState() // an unreadable log has nothing to protect
+	r.joiner.retained = &retainedLog{ancestry: r.ancestry, lastCommand: r.lastCommandUpTo(state.GetCommit())}
+	r.joiner.lastHistory = r.historyID
 	for _, sn := range saved {
 		r.joiner.retained.snapshots = append(r.joiner.retained.snapshots, sn.Marker)
 	}
@@ -60,8 +86,11 @@ func (j *joiner) replacesRetained(h *wire.Hello) bool {
 		return true
 	}
 	own := &j.retained.ancestry
-	// A related history continues the data. An unrelated one replaces it only if a user has given it up, by a deletion or an option.
-	return j.related(h, own.HistoryID, own.Parents) || j.isDeleted(own.HistoryID) || j.cfg.BootstrapAlone
+	// A related history continues the data, unless it was recovered from a shorter log. Any other replaces the data only if a user has
+	// given it up, by a deletion or an option.
+	base := genesis.BranchOf(helloAncestry(h), own).Base
+	lacksCommands := base.HistoryID == own.HistoryID && base.Last < j.retained.lastCommand && !j.hasEnded(own.HistoryID)
+	return (j.related(h, own.HistoryID, own.Parents) && !lacksCommands) || j.isDeleted(own.HistoryID) || j.cfg.BootstrapAlone
 }
 
 // whyRetainedBlocks explains why a removed member joins none of its peers' histories. It returns an empty string if the
@@ -73,7 +102,8 @@ func (j *joiner) whyRetainedBlocks() string {
 	if len(others) == 0 || len(j.bondedIf(joinable)) > 0 {
 		return ""
 	}
-	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, which is unrelated to the history on %s; "+
-		`stop this node, and then discard the copy with "mosaik store delete", or continue it with "mosaik store recover"`,
+	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, with writes that the history on %s lacks; "+
+		`stop this node, and then save the copy with "mosaik store backup" and discard it with "mosaik store delete", `+
+		`or continue it with "mosaik store recover"`,
 		j.retained.ancestry.HistoryID[:5], listPeers(others, j.cfg.PeerName))
 }

@@ -34,20 +34,15 @@ type replayScreen struct {
 }
 
 // protectsWrites reports whether the commands of a peer's history must not change what this history has written.
-func (mg *merger) protectsWrites(h *wire.Hello) bool {
-	theirs := helloAncestry(h)
-	common := wire.CommonPrefix(&mg.ancestry, theirs)
-	own, other := genesis.BranchOf(&mg.ancestry, theirs), genesis.BranchOf(theirs, &mg.ancestry)
-	// A recovery on either side counts, because the operator may have recovered the wrong side.
-	afterRecovery := common != 0 && (own.Reason == wire.Ordered || other.Reason == wire.Ordered)
-	// A node that ran alone has not seen the data of a service. Two services merge only on an operator's order.
-	meetsStranger := common == 0 && mg.r.conflicts.protected() && !mg.isUnused() && !mg.peerProtected(h)
-	return afterRecovery || meetsStranger
+func (mg *merger) protectsWrites(p *peer) bool {
+	// A node that ran alone has not seen the data of a service.
+	meetsStranger := wire.CommonPrefix(&mg.ancestry, helloAncestry(p.hello)) == 0 && mg.r.conflicts.protected() && !mg.isUnused()
+	return mg.separatedByRecovery(p.hello) || meetsStranger || mg.r.conflicts.needsOrder(p)
 }
 
 // newReplayScreen returns the screen for the history of a peer.
-func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
-	theirs, protects := helloAncestry(h), mg.protectsWrites(h)
+func (mg *merger) newReplayScreen(p *peer) *replayScreen {
+	h, theirs, protects := p.hello, helloAncestry(p.hello), mg.protectsWrites(p)
 	common, own := wire.CommonPrefix(&mg.ancestry, theirs), genesis.BranchOf(&mg.ancestry, theirs)
 	screen := mg.auditor.NewScreen(protects)
 	// Each history may have started from a saved state of its own, and a fork may have inherited entries that its parent has replaced.
@@ -132,10 +127,10 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 	x := mg.tracker.incomingFrom(m.From, from, m.Attempt)
 	switch old := x.screen; {
 	case old == nil:
-		x.screen = mg.newReplayScreen(p.hello)
-	case old.attempt != m.Attempt && !old.protects && mg.protectsWrites(p.hello):
+		x.screen = mg.newReplayScreen(p)
+	case old.attempt != m.Attempt && !old.protects && mg.protectsWrites(p):
 		// The service had no writes when the earlier attempt started, so the old screen would let the loser erase its data.
-		x.screen = mg.newReplayScreen(p.hello)
+		x.screen = mg.newReplayScreen(p)
 		x.screen.replayed = old.replayed // The earlier attempt's calls are still the loser's.
 		x.screen.Unalign()               // The new screen has not seen their edits of a list.
 	}

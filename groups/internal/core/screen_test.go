@@ -137,7 +137,7 @@ func TestScreenFollowsAncestry(t *testing.T) {
 			}
 			l.eng.ancestry.HistoryID = winner
 			l.eng.ancestry.Parents, l.loser.hello.Parents = c.own, c.theirs
-			expect(t, "the observed index", l.eng.merger.newReplayScreen(l.loser.hello).observed, c.observed)
+			expect(t, "the observed index", l.eng.merger.newReplayScreen(l.loser).observed, c.observed)
 			l.want(c.want)
 		})
 	}

@@ -10,14 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-const (
-	// establishedAfter distinguishes hosts that have just returned from hosts on which users rely again. It matters only if a merge
-	// may discard their state; see keepsCompacted.
-	establishedAfter = time.Hour
-	// lossDetection is the number of election timeouts for which a member may keep a leader that has lost its quorum: two
-	// until that leader steps down, and one until its followers notice.
-	lossDetection = 3
-)
+// lossDetection is the number of election timeouts for which a member may keep a leader that has lost its quorum: two
+// until that leader steps down, and one until its followers notice.
+const lossDetection = 3
 
 // uptime remembers when this member's history and its ancestors have had a leader, and where their latest command
 // is. If a recovered history appears, that distinguishes hosts that have returned from hosts that never failed; see
@@ -124,26 +119,15 @@ func (s *uptime) standing(p *peer) (x wire.Standing) {
 
 	// The age of the recovery comes from the clock of its own side, because a host often returns with a wrong clock.
 	now := s.clocks.Monotonic
-	// The recovery has no usable date if none was recorded, or if the peer's clock is behind that date.
-	recoveredAt, dated := now, branch.FirstRecovery != 0 && branch.FirstRecovery <= p.hello.Wall
-	if dated {
-		recoveredAt = p.helloAt - time.Duration(p.hello.Wall-branch.FirstRecovery)
+	if branch.FirstRecovery == 0 || branch.FirstRecovery > p.hello.Wall {
+		return x // the recovery has no date, or the peer's clock is behind it
 	}
-	var since time.Duration
-	for _, up := range s.periods {
+	recoveredAt := p.helloAt - time.Duration(p.hello.Wall-branch.FirstRecovery)
+	x.KeptQuorum = slices.ContainsFunc(s.periods, func(up period) bool {
 		ongoing := now-up.to <= s.maxGap()
 		// A period may have outlasted its quorum by the time that it takes to detect the loss.
-		endedBeforeRecovery := !ongoing && recoveredAt > up.to-lossDetection*s.maxGap()
-		if endedBeforeRecovery {
-			continue
-		}
-		if dated && up.from <= recoveredAt {
-			x.KeptQuorum = true
-		}
-		since += up.to - up.from // includes earlier time only if the quorum was kept or the recovery has no date
-	}
-	// A history that is never discarded does not have to win. It would undo the recovery, even if it had served no call.
-	x.Established = since >= establishedAfter && !s.keepsCompacted()
+		return up.from <= recoveredAt && (ongoing || recoveredAt <= up.to-lossDetection*s.maxGap())
+	})
 	return x
 }
 

@@ -27,13 +27,13 @@ func TestStanding(t *testing.T) {
 		undated bool
 		want    wire.Standing
 	}{
-		"never failed":               {periods: []period{{0, now}}, want: wire.Standing{KeptQuorum: true, Established: true}},
+		"never failed":               {periods: []period{{0, now}}, want: wire.Standing{KeptQuorum: true}},
 		"failed later":               {periods: []period{{recoveredAt - time.Minute, recoveredAt + time.Minute}, {now - time.Minute, now}}, want: wire.Standing{KeptQuorum: true}},
 		"just returned":              {periods: []period{{0, recoveredAt - time.Minute}, {now - time.Minute, now}}},
 		"noticed its failure late":   {periods: []period{{0, recoveredAt + time.Second}, {now - time.Minute, now}}},
-		"returned long ago":          {periods: []period{{6 * time.Hour, 6*time.Hour + 40*time.Minute}, {now - 30*time.Minute, now}}, want: wire.Standing{Established: true}},
+		"returned long ago":          {periods: []period{{6 * time.Hour, 6*time.Hour + 40*time.Minute}, {now - 30*time.Minute, now}}},
 		"the recovery has no date":   {periods: []period{{0, now - time.Hour}, {now - time.Minute, now}}, undated: true},
-		"no date, but a long uptime": {periods: []period{{0, now}}, undated: true, want: wire.Standing{Established: true}},
+		"no date, but a long uptime": {periods: []period{{0, now}}, undated: true},
 	} {
 		u := uptimeAt(now, c.periods...)
 		fork := wire.HistoryID{1}

@@ -5,7 +5,7 @@
 //
 // # Merging
 //
-// When two histories meet, [Side.Outranks] selects the winner. The leader of the loser takes four steps:
+// When two histories may merge, [Side.Outranks] selects the winner. The leader of the loser takes four steps:
 //
 //   - It freezes the history with a log entry. The history then rejects commands, so its content is final.
 //   - It asks the leader of the winning history to absorb it. That leader grants the request with an entry in its own
@@ -17,7 +17,7 @@
 //
 // A history can be reproposed only if its log reaches back to the point where the two histories diverged. Otherwise it
 // counts as compacted. If it loses nevertheless, the third step is skipped and its members pass its state to the
-// application. On disk, such a merge needs an operator's order; see [Side.IsDiscardedBy].
+// application. By default such a merge needs an operator's order; see [Side.IsDiscardedBy].
 //
 // An attempt that makes no progress is aborted: the history thaws and later retries with a higher attempt number.
 // Responses to earlier attempts are ignored. A history grants requests only while it is not frozen. If two frozen
@@ -36,7 +36,9 @@ type ID = wire.HistoryID
 
 // Key ranks the histories of a group for a merge.
 type Key struct {
-	Compacted bool   // the log lacks commands that would have to be reproposed in the other history
+	// Compacted means that the log lacks commands that would have to be reproposed in the other history. A Freeze entry also has it
+	// if the commands must not be reproposed.
+	Compacted bool
 	Forced    uint64 // number of forced forks that led to this history
 	Commands  uint64 // number of committed commands
 	ID        ID
@@ -51,11 +53,22 @@ type Side struct {
 	// Protected is set if the history is on disk, expects several members, has writes, and has no common ancestor with the other side.
 	// It is false on both sides if either leader runs v0.13.
 	Protected bool
+
+	Chosen bool // an operator has ordered a merge that keeps this history
+	Blank  bool // it has no writes of its own, and must not make the other side give up or replay any
+
+	// The following fields matter only during a conflict.
+	Serves bool // it is a service, or an operator has recovered or restored it
+	Voters int
 }
 
 // Outranks reports whether the history s absorbs the history o. It is the whole rule for the winner of a merge.
 func (s Side) Outranks(o Side) bool {
 	switch {
+	case s.Chosen != o.Chosen:
+		return s.Chosen
+	case s.Blank != o.Blank:
+		return o.Blank
 	case s.Protected != o.Protected:
 		return s.Protected
 	case s.YieldsTo(o) != o.YieldsTo(s):
@@ -73,6 +86,21 @@ func (s Side) Outranks(o Side) bool {
 	}
 }
 
+// Prevails reports whether users should rely on s while it is in conflict with o. The other history serves no calls, unless it
+// has Serves.
+func (s Side) Prevails(o Side) bool {
+	switch {
+	case s.Serves != o.Serves:
+		return s.Serves
+	case s.Serves:
+		return s.Outranks(o)
+	case s.Voters != o.Voters:
+		return s.Voters > o.Voters
+	default:
+		return Key{Commands: s.Commands, ID: s.ID}.Outranks(Key{Commands: o.Commands, ID: o.ID})
+	}
+}
+
 // YieldsTo reports whether a forced fork of o has replaced the history s. Two forks can yield to each other.
 func (s Side) YieldsTo(o Side) bool {
 	unused := o.Commands <= o.Branch.Base.Commands
@@ -86,10 +114,9 @@ func (s Side) YieldsTo(o Side) bool {
 	case s.Standing.KeptQuorum:
 		return false
 	default:
-		// A forgotten recovery, such as a store that is started weeks later, must not discard all work since then.
-		forgotten := s.Standing.Established || unused
+		// A recovery that has never been used must not discard the work since then.
 		wouldLoseState := s.Compacted && !o.Compacted
-		return !(forgotten && wouldLoseState)
+		return !(unused && wouldLoseState)
 	}
 }
 

@@ -17,7 +17,6 @@ func TestOutranks(t *testing.T) {
 	with := func(s Side, standing wire.Standing) Side { s.Standing = standing; return s }
 	compacted := func(s Side) Side { s.Compacted = true; return s }
 	ahead, kept := wire.Standing{Ahead: true}, wire.Standing{Ahead: true, KeptQuorum: true}
-	established := wire.Standing{Ahead: true, Established: true}
 	later := with(recovered, ahead)
 	later.Branch.LastRecovery, later.ID = 2, ID{1}
 	larger := later
@@ -28,9 +27,6 @@ func TestOutranks(t *testing.T) {
 		"old hosts with a compacted log":         {recovered, compacted(with(old, ahead))},
 		"the wrong side was recovered":           {with(old, kept), recovered},
 		"only the wrong side cannot repropose":   {compacted(recovered), with(old, kept)},
-		"established hosts can repropose":        {recovered, with(old, established)},
-		"established hosts would lose state":     {compacted(with(old, established)), recovered},
-		"both would lose their state":            {compacted(recovered), compacted(with(old, established))},
 		"an unused recovery would discard state": {compacted(with(old, ahead)), unused},
 		"an earlier recovery is compacted":       {later, compacted(with(recovered, ahead))},
 		"availability, no further commands":      {available, compacted(old)},
@@ -54,7 +50,7 @@ func TestExactlyOneSideWins(t *testing.T) {
 			return Side{
 				Key:      Key{Compacted: flag(), Forced: small(), Commands: small(), ID: ID{id}},
 				Branch:   Branch{Reason: []wire.Reason{0, wire.Ordered, wire.Availability}[small()], LastRecovery: clock.Time(small())},
-				Standing: wire.Standing{Ahead: flag(), KeptQuorum: flag(), Established: flag()},
+				Standing: wire.Standing{Ahead: flag(), KeptQuorum: flag()},
 			}
 		}
 		if a, b := side(1), side(2); a.Outranks(b) == b.Outranks(a) {

@@ -35,7 +35,7 @@ type Absorption struct {
 	Attempt   uint64
 	Finalized bool   // the merge is complete
 	Commands  uint64 // number of commands in From; set once the merge is finalized
-	Lost      bool   // no commands were transferred, because the log of From was compacted
+	Lost      bool   // no commands were transferred; see Key.Compacted
 }
 
 // maxAbsorbed limits the length of MergeState.Absorbed. A history that is evicted during its merge receives a new

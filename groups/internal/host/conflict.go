@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // ConflictNames returns the short names of the histories in s.Conflicts, or nil if there are none.
@@ -20,9 +21,10 @@ func (s *State) ConflictNames() (names []string) {
 	return names
 }
 
-// Merge merges this member's history with the conflicting history that has the given short name, and waits for the
-// merge to finish. On error, outcome reports whether the request may have taken effect.
-func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string) (outcome core.Failure, err error) {
+// Merge merges this member's history with the conflicting history that has the given short name, and waits for the merge to
+// finish. keep is the name of either history, or empty for the one that the status recommends. On error, outcome reports whether
+// the request may have taken effect.
+func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history, keep string) (outcome core.Failure, err error) {
 	s := g.State()
 	names := s.ConflictNames()
 	i := slices.Index(names, strings.ToLower(input.Setting(history)))
@@ -32,16 +34,27 @@ func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string)
 	case i < 0:
 		return FailedRejected, fmt.Errorf("this member sees no conflict with history %q, only with %s", history, strings.Join(names, ", "))
 	}
-	return g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestMerge, History: s.Conflicts[i].HistoryID})
+	q := &core.Request{Kind: core.RequestMerge, History: s.Conflicts[i].HistoryID}
+	switch keep {
+	case "":
+		q.Keep = s.Conflicts[i].Keep
+	case names[i]:
+		q.Keep = q.History
+	case HistoryName(s.HistoryID):
+		q.Keep = s.HistoryID
+	default:
+		return FailedRejected, fmt.Errorf("this member is in history %s, not in %s", HistoryName(s.HistoryID), keep)
+	}
+	return g.cancelableRequest(ctx, done, q)
 }
 
 // Merge implements node.Merger.
-func (s *Service) Merge(ctx context.Context, group id.ID, history string) error {
+func (s *Service) Merge(ctx context.Context, group id.ID, history, keep string) error {
 	g, err := s.groupByID(group)
 	if err != nil {
 		return err
 	}
-	outcome, err := g.Merge(ctx, nil, history)
+	outcome, err := g.Merge(ctx, nil, history, keep)
 	if outcome == core.FailedUnknown {
 		return fmt.Errorf("the merge may have started: %w", err)
 	}
@@ -58,14 +71,37 @@ func (s *Service) bootstrapPeers() (peers []id.PeerID) {
 	return peers
 }
 
+// conflictRemedy returns the end of a message about a conflict, which says how to resolve it. It is the same on both sides.
+func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
+	if c.Keep.IsZero() {
+		return "" // this member has joined neither history
+	}
+	keep, drop := HistoryName(c.Keep), HistoryName(c.HistoryID)
+	if keep == drop {
+		drop = HistoryName(s.HistoryID)
+	}
+	text := fmt.Sprintf(`; to keep %s and save a copy of %s, run "mosaik merge %s %[2]s --keep %[1]s --yes"`,
+		keep, drop, diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")))
+	if !c.Led {
+		text += fmt.Sprintf(" once both have a quorum, or stop the hosts of %s and move their data directories away", drop)
+	}
+	return text + "; to keep both, give each its own network name"
+}
+
+// conflictRemedies returns the remedy for the first of the conflicts, or an empty string. The others follow once it is resolved.
+func (g *Group) conflictRemedies(s *State) string {
+	if len(s.Conflicts) == 0 {
+		return ""
+	}
+	return g.conflictRemedy(s, s.Conflicts[0])
+}
+
 // reportConflicts logs each conflict when it appears and when it disappears.
 func (l *loop) reportConflicts(before, after *State) {
 	was, now := before.ConflictNames(), after.ConflictNames()
 	for i, name := range now {
 		if !slices.Contains(was, name) {
-			text := cmp.Or(core.ConflictAdvice(&after.Ancestry, after.Conflicts[i]),
-				"the group was bootstrapped more than once, and the histories do not merge; "+
-					`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`)
+			text := core.ConflictCause(&after.Ancestry, after.Conflicts[i]) + l.conflictRemedy(after, after.Conflicts[i])
 			l.log.Error("history conflict: "+text, "history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[i].Peers[0])
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -28,16 +29,15 @@ type dropReport struct {
 	From    core.HistoryID // the loser of the last merge
 	At      time.Time      // the time of the last merge
 	Copy    string         // path of the copy from the last merge, or empty
+	Removal bool           // the last loss was found when this member was removed, and not caused by a merge
 }
 
 func dropReportKey(storedAs id.ID) id.ID { return storedAs.Derive([]byte("dropped writes")) }
 
 // readDropReport returns the stored report, or nil if there is none or it cannot be read.
 func readDropReport(store logstore.Store, storedAs id.ID) (r *dropReport) {
-	if book, ok := store.(logstore.Notebook); ok {
-		if b, err := book.LoadNote(dropReportKey(storedAs)); err != nil || json.Unmarshal(b, &r) != nil {
-			return nil
-		}
+	if !readJSONNote(store, dropReportKey(storedAs), &r) {
+		return nil
 	}
 	return r
 }
@@ -87,6 +87,9 @@ func (r *dropReport) summary() string {
 	case wire.Uncounted:
 		writes = "an unknown number of acknowledged writes"
 	}
+	if r.Removal {
+		return fmt.Sprintf("history %s has lost %s, because a member has started from an old copy of its store", HistoryName(r.From), writes)
+	}
 	if r.Merges > 1 {
 		return fmt.Sprintf("%d merges have dropped %s, most recently of history %s", r.Merges, writes, HistoryName(r.From))
 	}
@@ -105,7 +108,10 @@ func (g *Group) dropNote() string {
 
 // describeCopy returns the end of a note, which names the copy of a history.
 func (g *Group) describeCopy(path, history string) string {
-	text := "; the state from before the merge is in " + path
+	if strings.HasSuffix(path, commandsSuffix) {
+		return "; its commands are in " + path
+	}
+	text := "; the earlier state is in " + path
 	if g.cfg.Restorable {
 		text += fmt.Sprintf("; to read it, run on that host: mosaik restore %s --network=%s --as=%s", diagnose.ShellQuote(path),
 			diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")), diagnose.ShellQuote("dropped-"+history))
@@ -115,7 +121,9 @@ func (g *Group) describeCopy(path, history string) string {
 
 // recordDrops adds a merge to the report. saved is the path of the merge's copy, or empty.
 func (g *Group) recordDrops(n *core.Event, saved string) {
-	g.metrics.drops.Store(g.metrics.drops.Load().with(n.From, n.Dropped, saved))
+	r := g.metrics.drops.Load().with(n.From, n.Dropped, saved)
+	r.Removal = n.Into.IsZero()
+	g.metrics.drops.Store(r)
 }
 
 // storeDropReport writes the latest report to a durable store. It blocks on the disk.

@@ -98,6 +98,9 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		l.log.Warn("the group was restored from a backup; this member discards its state, and the commands after the backup are lost", "from", ev.From, "commands", n.Commands)
 		l.clearOutage()
 		return // the reset emits an event
+	case core.EventOldCopy:
+		l.log.Warn("this member's store is an old copy, or its disk has lost synced writes, so it joins again as a new member", "evidence", n.Reason)
+		return // the reset emits an event
 	case core.EventDowntime:
 		l.log.Warn("the group's time has jumped to this node's clock after a downtime; no other clock confirms it, see docs/internals/group-time.md", "downtime", n.Reason)
 		return
@@ -127,7 +130,7 @@ func keepsState(n *core.Event) bool {
 func logMerge(log *slog.Logger, n *core.Event, what string) {
 	how := ": the merge policy handles the commands that only the loser had"
 	if n.Lossy {
-		how = ": the loser's log was compacted, so its commands were not applied again"
+		how = ": the loser's commands were not applied again"
 	}
 	log.Log(context.Background(), mergeLevel(n), what+how, "commands", n.Commands)
 }

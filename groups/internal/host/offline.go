@@ -109,5 +109,6 @@ func forgetOpen(store logstore.Store, group id.ID, log logstore.Log) error {
 	if err := transfer.Forget(images); err != nil {
 		return err
 	}
-	return errors.Join(forgetLastBackup(store, group), forgetDropReport(store, group), saveNote(store, group, nil))
+	return errors.Join(forgetLastBackup(store, group), forgetDropReport(store, group), forgetSeenStores(store, group),
+		saveNote(store, group, nil))
 }

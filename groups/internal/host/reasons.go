@@ -52,6 +52,9 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	} else {
 		primary = g.quorumReason(s, rejected)
 	}
+	if primary.Code == status.CodeHistoryConflict {
+		primary.Text += g.conflictRemedies(s)
+	}
 	if load := g.snapshots.DescribeLoad(); load != "" {
 		primary.Text += "; " + load
 	}
@@ -224,6 +227,8 @@ func (g *Group) notes(s *State) reason.List {
 	for _, n := range s.Notes {
 		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply
 			n.Text = "history conflict: this history does not merge with " + strings.Join(s.ConflictNames(), ", ")
+		} else if n.Code == status.CodeHistoryConflict {
+			n.Text += g.conflictRemedies(s)
 		}
 		notes = append(notes, n)
 	}

@@ -21,10 +21,13 @@ const maxSavedCopies = 8
 // ErrSnapshotFailed is wrapped by an error of GroupConfig.WriteBackup that comes from the state machine.
 var ErrSnapshotFailed = errors.New("the state machine's Snapshot has failed")
 
-// savesCopies reports whether a group can save its state before a merge drops writes.
+// commandsSuffix ends the name of a copy that holds the commands of a state machine without snapshots.
+const commandsSuffix = ".commands.jsonl"
+
+// savesCopies reports whether a group can save its state or its commands before it drops writes.
 func (cfg *GroupConfig) savesCopies() bool {
 	_, archives := cfg.Storage.(logstore.Archive)
-	return archives && cfg.Storage.Durable() && cfg.WriteBackup != nil && !cfg.Engine.Transient
+	return archives && cfg.Storage.Durable() && !cfg.Engine.Transient
 }
 
 // saveCopy handles an EventSaveCopy. It writes the copy in the background, and then responds to the engine.
@@ -32,7 +35,7 @@ func (g *Group) saveCopy(n core.Event) {
 	g.snapshots.Go(func(ctx context.Context) {
 		var path string
 		var err error
-		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, n.From, n.Temporary) }); p != nil { // the store is application code
+		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, &n) }); p != nil { // the store is application code
 			err = p
 		}
 		response := &core.Request{Kind: core.RequestCopySaved, History: n.From}
@@ -46,6 +49,9 @@ func (g *Group) saveCopy(n core.Event) {
 			g.log.Error("cannot save the state from before a merge", "from", HistoryName(n.From), "err", err)
 		case n.Temporary:
 			g.store.temporaryCopies.add(path)
+		case n.Dropped.Writes == 0:
+			g.log.Warn("saved the state from before this member's removal, because the group cannot tell whether it has all of those writes; "+
+				"delete the file when you no longer need it", "file", path)
 		default:
 			g.recordDrops(&n, path)
 			g.storeDropReport() // before the log is erased, so that a restart finds one of the two
@@ -55,12 +61,20 @@ func (g *Group) saveCopy(n core.Event) {
 	})
 }
 
-// writeCopy writes the current state of a history to the store's archive, and returns the path of the file.
-func (g *Group) writeCopy(ctx context.Context, history core.HistoryID, temporary bool) (path string, err error) {
-	archive, name := g.cfg.Storage.(logstore.Archive), HistoryName(history)+".backup"
-	add := archive.AddToArchive
-	if temporary {
-		add, name = archive.(logstore.TemporaryArchive).AddTemporaryFile, HistoryName(history)+temporarySuffix
+// writeCopy writes the copy for an event to the store's archive, and returns the path of the file.
+func (g *Group) writeCopy(ctx context.Context, n *core.Event) (path string, err error) {
+	archive, name, temporary := g.cfg.Storage.(logstore.Archive), HistoryName(n.From), n.Temporary
+	if n.Into.IsZero() { // a history can remove a node more than once
+		name += fmt.Sprint("-", n.Commands)
+	}
+	add, write := archive.AddToArchive, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) }
+	switch {
+	case temporary:
+		add, name = archive.(logstore.TemporaryArchive).AddTemporaryFile, name+temporarySuffix
+	case g.cfg.WriteBackup == nil:
+		write, name = func(w io.Writer) error { return g.cfg.WriteCommands(n.Items, w) }, name+commandsSuffix
+	default:
+		name += ".backup"
 	}
 	others, err := archive.ListArchive(g.store.storedAs)
 	if err != nil {
@@ -71,7 +85,7 @@ func (g *Group) writeCopy(ctx context.Context, history core.HistoryID, temporary
 	if len(others) >= maxSavedCopies {
 		return "", fmt.Errorf("%s holds %s from earlier merges; move or delete one", filepath.Dir(others[0]), humanize.Count(len(others), "file"))
 	}
-	return add(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) })
+	return add(g.store.storedAs, name, write)
 }
 
 // loadDrops restores the report of earlier runs, and reminds the operator of their copies, because the note expires.

@@ -78,6 +78,8 @@ type groupStore struct {
 	noteMu    sync.Mutex           // held while the note is written
 	noteDirty atomic.Bool          // a goroutine is about to write note
 	idChanged atomic.Bool          // the group's ID has changed, and it has not been online since
+
+	unwrittenSeen atomic.Pointer[[]core.SeenStore] // the list that a goroutine is about to write, or nil
 }
 
 // closeLog closes the log. The engine must have stopped.

@@ -118,7 +118,7 @@ func (g *Group) copyAdvice(s *State) []string {
 		return nil
 	}
 	path := g.reportedCopy(s)
-	if r := g.metrics.drops.Load(); path == "" && r.writes() > 0 {
+	if r := g.metrics.drops.Load(); path == "" && r.writes() > 0 && !r.Removal && g.cfg.WriteBackup != nil {
 		path = r.Copy
 	}
 	if path == "" {

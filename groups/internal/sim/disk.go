@@ -23,6 +23,7 @@ type disk struct {
 	hungUntil   time.Duration        // no sync completes before this time
 	snapshots   map[uint64]*snapshot // by name
 	lastName    uint64               // name of the latest snapshot
+	seen        []core.SeenStore     // the last core.Output.Seen
 }
 
 // newDisk returns an empty disk.

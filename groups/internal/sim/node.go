@@ -103,6 +103,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		MaxVoters: 5, MaxInflight: 4, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20,
 		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.LoadInitialState != nil, Bugs: n.w.Bugs.Core,
 		CompareStates: !n.w.NoComparisons, SavesCopies: n.disk != nil, SavesTemporaryCopies: n.disk != nil,
+		NamesMergePolicy: n.w.NamesMergePolicy, SpansHosts: n.w.SpansHosts,
 	}
 	if n.w.Bugs.SameID {
 		cfg.BootNonce, cfg.Seed = uint64(n.Index)+1, uint64(n.Index)+1
@@ -165,7 +166,7 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	}
 	cfg := n.config(pref, expect)
 	if n.disk != nil {
-		cfg.Saved = n.loadSnapshots()
+		cfg.Saved, cfg.Seen = n.loadSnapshots(), n.disk.seen
 	}
 	n.nonce, n.log = cfg.BootNonce, log
 	if n.eng, err = core.New(cfg, log); err != nil {
@@ -362,11 +363,17 @@ func (n *Node) flush() {
 	n.applyQ = append(n.applyQ, runs...)
 	n.handleSnapshotOutput()
 	n.recordComparisons()
+	if out.Seen != nil && n.disk != nil {
+		n.disk.seen = out.Seen
+	}
 	for _, x := range out.Events {
 		n.w.tracef("%v news %d: %x -> %x, %d commands %s", n, x.Kind, x.From[:4], x.Into[:4], x.Commands, x.Reason)
 		n.Events = append(n.Events, x)
 		if x.Kind == core.EventSaveCopy {
 			n.saveCopy(&x)
+		}
+		if x.Kind == core.EventOldCopy && !n.w.OldCopies {
+			panic(fmt.Sprintf("%v at %v, seed %d: taken for an old copy: %s", n, n.w.now, n.w.seed, x.Reason))
 		}
 	}
 	for _, a := range out.Responses {

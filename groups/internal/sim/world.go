@@ -64,6 +64,10 @@ type World struct {
 	// FetchesFail makes every fetch of a snapshot fail.
 	FetchesFail bool
 
+	NamesMergePolicy bool // see core.Config; histories with writes then merge by themselves
+	SpansHosts       bool // see core.Config
+	OldCopies        bool // disks may be rolled back, so a member may report core.EventOldCopy
+
 	// NoComparisons turns off the automatic comparison of states.
 	NoComparisons bool
 	corrupted     bool // see Node.Corrupt

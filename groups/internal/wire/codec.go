@@ -188,6 +188,12 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 			m.Gone[i].Dropped.Fields(c)
 		}
 	}
+	if m.Condition&HasProgress != 0 {
+		wirefmt.Uint(c, &m.Progress.Held)
+		wirefmt.Uint(c, &m.Progress.Last)
+		wirefmt.Uint(c, &m.Progress.Member)
+		wirefmt.Uint(c, &m.Progress.Seen)
+	}
 }
 
 // Fields implements [wirefmt.Message].

@@ -1,5 +1,7 @@
 package wire
 
+import "math"
+
 // Level is sent in the first ping of a link. This release ignores the level of a peer, but v0.14 omits fields of its messages for
 // a peer with a lower level.
 const Level = 7
@@ -57,3 +59,23 @@ const (
 	PrefersProtected Condition = 1 << (44 + iota) // in the sender's merges, a Protected history wins against an unrelated one that is not
 	Unused                                        // the sender's history is Protected, but has applied no writes yet, so it has no such priority
 )
+
+// The flags for conflicts and old copies. v0.14 sets none of them.
+const (
+	KeepsApart    Condition = 1 << (46 + iota) // the sender's release sets the following flags, and understands Hello.Progress
+	MergesUnasked                              // the sender's history merges without an order, even if both histories have writes
+	HasWrites                                  // the sender's history is known to have writes that the receiver's history lacks
+	NoWrites                                   // it is known to have none
+	Yielded                                    // the sender's history serves no calls, because of another history
+	HasProgress                                // the hello has the field Progress
+	HoldsYourLog                               // the sender's log is known to have the last entry that the receiver has committed
+	LacksYourLog                               // it is known to lack that entry
+)
+
+const votersShift = 56
+
+// VoterCount returns the bits that tell another history how many voters the sender's history has.
+func VoterCount(n int) Condition { return Condition(min(n, math.MaxUint8)) << votersShift }
+
+// Voters decodes the result of VoterCount.
+func (c Condition) Voters() int { return int(c >> votersShift) }

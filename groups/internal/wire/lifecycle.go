@@ -60,7 +60,7 @@ type Absorb struct {
 	Forced    uint64 // with Commands, the merge key of From when it was frozen
 	Commands  uint64
 	Done      bool // all commands are transferred, and the absorbing history should finalize the merge
-	Lost      bool // no commands are transferred, because the log was compacted
+	Lost      bool // no commands are transferred; see genesis.Key.Compacted
 }
 
 // Values of Verdict.Verdict.

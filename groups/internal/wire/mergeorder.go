@@ -4,17 +4,14 @@ import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 const kindMergeOrder byte = 62
 
-// MergeOrder notifies the members of two conflicting histories that an operator wants them to merge. It is sent only to
-// peers whose condition includes [DetectsConflicts].
-type MergeOrder struct {
-	Own   HistoryID // the sender's history
-	Other HistoryID
-}
+// MergeOrder notifies the members of two conflicting histories that an operator wants to merge one into the other. It is valid only
+// between peers whose conditions include [KeepsApart], because v0.14 sends the two histories in any order.
+type MergeOrder struct{ Keep, Drop HistoryID }
 
 func (*MergeOrder) kind() byte { return kindMergeOrder }
 
 // Fields implements [wirefmt.Message].
 func (m *MergeOrder) Fields(c *wirefmt.Coder) {
-	c.Array(m.Own[:])
-	c.Array(m.Other[:])
+	c.Array(m.Keep[:])
+	c.Array(m.Drop[:])
 }

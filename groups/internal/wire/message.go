@@ -143,6 +143,17 @@ type Hello struct {
 	Backup *Backup // the backup from which the sender can bootstrap a history; sent only with the condition HasBackup
 
 	Uptime Uptime // sent only with the condition HasUptime
+
+	Progress Progress // sent only with the condition HasProgress
+}
+
+// Progress holds the raft indices by which two members of a history recognize an old copy of a store.
+type Progress struct {
+	Held uint64 // the sender's store has the committed entries up to here; zero if the sender has no store
+	Last uint64 // the end of the sender's log
+
+	// Seen is the highest Held that Member has ever reported to the sender. Member is the receiver, as far as the sender knows.
+	Member, Seen uint64
 }
 
 // Backup describes a backup that was restored into the store of an unjoined member.

@@ -25,9 +25,8 @@ const MaxPeriods = 8
 // Standing describes what a history has done since a forced fork. It is zero until the sender knows of that fork, so
 // the fork never yields for lack of information.
 type Standing struct {
-	Ahead       bool // the history has commands that the fork has not inherited
-	KeptQuorum  bool // the history had a quorum when an operator recovered the fork
-	Established bool // the history has served for a long time since that recovery, and a merge may discard its state
+	Ahead      bool // the history has commands that the fork has not inherited
+	KeptQuorum bool // the history had a quorum when an operator recovered the fork
 }
 
 // Fields implements [wirefmt.Message].
@@ -40,5 +39,5 @@ func (s *Uptime) Fields(c *wirefmt.Coder) {
 	})
 	c.Bool(&s.Standing.Ahead)
 	c.Bool(&s.Standing.KeptQuorum)
-	c.Bool(&s.Standing.Established)
+	c.Bool(new(bool)) // v0.14 reads and writes a third flag
 }

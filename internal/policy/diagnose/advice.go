@@ -48,7 +48,7 @@ var advice = map[status.Code]Advice{
 	status.CodeCatchingUp:    wait,
 	status.CodeBootstrapping: wait,
 	status.CodeTooFewMembers: {
-		Action:       "Start the missing members. The group starts when more than half of the expected members are connected.",
+		Action:       "Start the missing members. The group starts when more than half of the expected members are connected, and a group in memory needs half of them at all times.",
 		Connectivity: true,
 	},
 	status.CodeOnlyObservers: {
@@ -135,8 +135,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "If a node reports an older history, a recovery, or a history that a merge would discard, follow its advice. After a restore, stop the old hosts and move their " +
-			`data directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
+		Action: `Choose the history to keep, and run the "mosaik merge" command from the note on a host with a member. It saves a copy of the ` +
+			"other history. If they belong to separate installations, give each its own network name instead.",
 	},
 	status.CodeWritesDropped: {
 		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file on each host. " +
@@ -365,7 +365,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeStaleLeader: wait,
 	status.CodeSplitBrain: {
-		Action:    "Wait: the histories merge when their members connect and each history has a quorum.",
+		Action:    "Connect the members of the histories. A history without writes then joins the other, and two with writes report a conflict.",
 		Transient: true,
 	},
 

@@ -18,24 +18,25 @@ import (
 func MergeCommand() *cobra.Command {
 	var network netflags.Network
 	var yes bool
+	var keep string
 	cmd := &cobra.Command{
 		Use:   "merge NETWORK HISTORY",
 		Short: "Merge two conflicting histories of a group or collection",
-		Long: `Merges the history of a group on this host with the conflicting history HISTORY, whose id appears in
-the log and in "mosaik groups". Run it as the user of the service, on a host with a running member.
+		Long: `Ends a conflict between two histories of a group, which both have writes. Their ids and the whole
+command appear in the log and in "mosaik groups". Run it as the user of the service, on a host with
+a running member of either history. Both histories need a quorum.
 
-Histories on disk wait for this command if they appear to belong to different installations.
-By default they also wait if the merge would discard one of them, as when old hosts return
-after a recovery.
+--keep chooses the history to keep. Without it, HISTORY must be the history that this host is not
+in, and the command keeps the one that the status recommends.
 
-By default the commands of the losing history are applied after the winner's commands. If the
-loser's log is compacted, its state is discarded instead, and its members on disk save a copy
-first, except for locks.
-A merge cannot be undone: run "mosaik backup" in both installations first.
+The merge changes nothing that the kept history has written. A collection also gets those writes
+of the other history that do not touch the same data. Members on disk save a copy of what is
+dropped, except for locks. A merge cannot be undone.
 
 Without --yes the command only prints what it would merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, out, history := cmd.Context(), cmd.OutOrStdout(), strings.ToLower(input.Setting(args[1]))
+			ctx, out := cmd.Context(), cmd.OutOrStdout()
+			history, keep := strings.ToLower(input.Setting(args[1])), strings.ToLower(input.Setting(keep))
 			net, err := openUnlisted(ctx, &network, args[0])
 			if err != nil {
 				return err
@@ -45,19 +46,22 @@ Without --yes the command only prints what it would merge.`,
 			if err != nil {
 				return err
 			}
-			member, err := findConflict(slices.Concat(byGroup...), history)
+			member, history, err := findConflict(slices.Concat(byGroup...), history, keep)
 			if err != nil {
 				return err
 			}
 			what := fmt.Sprintf("the histories %s and %s of %s (%s)", member.group.History, history, member.group.Name, member.group.ID.Short())
+			if keep != "" {
+				what += ", keeping " + keep
+			}
 			if !yes {
 				if i := slices.Index(member.group.NoteCodes, status.CodeHistoryConflict); i >= 0 && i < len(member.group.Notes) {
-					fmt.Fprintln(out, member.group.Notes[i]) // it names a history that the merge would discard
+					fmt.Fprintln(out, member.group.Notes[i]) // it names the history that the merge keeps by default
 				}
 				fmt.Fprintf(out, "nothing was changed; --yes merges %s\n", what)
 				return nil
 			}
-			if err := node.Of(net).MergeOn(ctx, member.node, member.group.ID, history); err != nil {
+			if err := node.Of(net).MergeOn(ctx, member.node, member.group.ID, history, keep); err != nil {
 				return fmt.Errorf("merge %s: %w", what, err)
 			}
 			fmt.Fprintf(out, "merged %s\n", what)
@@ -65,19 +69,27 @@ Without --yes the command only prints what it would merge.`,
 		},
 	}
 	network.Add(cmd)
+	cmd.Flags().StringVar(&keep, "keep", "", "`id` of the history to keep")
 	cmd.Flags().BoolVar(&yes, "yes", false, "merge the histories instead of only printing them")
 	return cmd
 }
 
-// findConflict returns a member that reports a conflict with the given history.
-func findConflict(members []localMember, history string) (localMember, error) {
+// findConflict returns a member that reports the conflict, and the history that this member is not in. keep may be empty.
+func findConflict(members []localMember, history, keep string) (_ localMember, other string, err error) {
 	var others []string
 	for _, m := range members {
-		if m.group.History == "" {
+		own, conflicts := m.group.History, m.group.Conflicts
+		switch {
+		case own == "":
 			continue // the member has not joined either history
-		}
-		if slices.Contains(m.group.Conflicts, history) {
-			return m, nil
+		case slices.Contains(conflicts, history) && (keep == "" || keep == history || keep == own):
+			return m, history, nil
+		case own == history && slices.Contains(conflicts, keep):
+			return m, keep, nil
+		case own == history && keep == own && len(conflicts) == 1:
+			return m, conflicts[0], nil
+		case slices.Contains(conflicts, history):
+			err = fmt.Errorf("--keep %s is neither %s nor %s, the two histories of %s", keep, own, history, m.group.Name)
 		}
 		for _, name := range m.group.Conflicts {
 			if text := name + " of " + m.group.Name; !slices.Contains(others, text) {
@@ -85,8 +97,11 @@ func findConflict(members []localMember, history string) (localMember, error) {
 			}
 		}
 	}
-	if len(others) == 0 {
-		return localMember{}, errors.New("no node of this user on this host reports a history conflict in that network" + registryHint)
+	if err != nil {
+		return localMember{}, "", err
 	}
-	return localMember{}, fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
+	if len(others) == 0 {
+		return localMember{}, "", errors.New("no node of this user on this host reports a history conflict in that network" + registryHint)
+	}
+	return localMember{}, "", fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
 }

@@ -1,0 +1,101 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
+)
+
+// This file determines whether a history has writes. The background commands of a collection do not count.
+
+// writeScan is the progress of a search for the first write after a user index.
+type writeScan struct {
+	after Index
+	upTo  Index  // no command up to here is a write
+	due   uint64 // once this raft index is applied, so is the command after upTo; zero if not determined
+}
+
+// maxWriteScans limits membership.writeScans, which has one element for each point at which a rival has diverged.
+const maxWriteScans = 8
+
+// hasWritesAfter reports whether the commands after a user index may include a write, as far as this member has applied them.
+func (mg *merger) hasWritesAfter(after Index) bool {
+	effects := mg.effects()
+	if effects == nil || mg.userIndex <= after {
+		return mg.userIndex > after
+	}
+	i := slices.IndexFunc(mg.writeScans, func(s writeScan) bool { return s.after == after })
+	if i < 0 {
+		mg.writeScans = append(mg.writeScans[max(len(mg.writeScans)+1-maxWriteScans, 0):], writeScan{after: after, upTo: after})
+		i = len(mg.writeScans) - 1
+	}
+	for s := &mg.writeScans[i]; s.upTo < mg.userIndex; s.upTo, s.due = s.upTo+1, 0 {
+		switch effects.Effect(s.upTo + 1) {
+		case grouphistory.EffectWrite:
+			return true
+		case grouphistory.EffectUnknown:
+			// The command is not applied yet, or its effect is forgotten and may have been a write. The index to wait for stays fixed,
+			// because a busy state machine never catches up with the latest command.
+			s.due = cmp.Or(s.due, mg.r.uptime.lastCommand.index)
+			return mg.applied >= s.due
+		}
+	}
+	return false
+}
+
+// hasAppliedWrites reports whether this history may hold data, as far as this member has applied it.
+func (mg *merger) hasAppliedWrites() bool {
+	return !wire.SeedOf(mg.ancestry.Parents).IsZero() || mg.hasWritesAfter(0)
+}
+
+// hasAppliedAll reports whether this member knows the effects of all commands that it knows to be committed.
+func (mg *merger) hasAppliedAll() bool { return mg.effectsKnown() && !mg.replaying() }
+
+// isUnused reports whether this history is known to hold no data. A new service must not discard the history that it is about to join.
+func (mg *merger) isUnused() bool { return !mg.hasAppliedWrites() && mg.hasAppliedAll() }
+
+// ownWrites returns wire.HasWrites if this history has writes that the history of a peer lacks, wire.NoWrites if it has none, and
+// zero if this member cannot tell yet.
+func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
+	theirs, seed := helloAncestry(h), wire.SeedOf(mg.ancestry.Parents)
+	// A history in memory that still waits for members has only what its program provides at each start.
+	ownSeed := !seed.IsZero() && seed != wire.SeedOf(h.Parents) && (mg.table.Durable() || !mg.awaitingMembers())
+	// A fork may have inherited uncommitted entries that this history has replaced, so that equal numbers of commands prove nothing.
+	base := genesis.BranchOf(theirs, &mg.ancestry).Base
+	replaced := !mg.r.uptime.commandsInherited(&base, wire.CommonPrefix(&mg.ancestry, theirs))
+	shared := max(mg.sharedCommands(theirs), seedCommands(mg.ancestry.Parents))
+	if replaced && shared == mg.userIndex {
+		shared = 0
+	}
+	switch {
+	case ownSeed || mg.hasWritesAfter(shared):
+		return wire.HasWrites
+	case mg.hasAppliedAll() && !mg.joining():
+		return wire.NoWrites
+	default:
+		return 0
+	}
+}
+
+// seedCommands returns the number of commands in the state from which a history has started.
+func seedCommands(parents []wire.Parent) Index {
+	if wire.SeedOf(parents).IsZero() {
+		return 0
+	}
+	return parents[len(parents)-1].Commands
+}
+
+// peerWrites is like ownWrites for the history of a peer.
+func (mg *merger) peerWrites(p *peer) wire.Condition {
+	switch h := p.hello; {
+	case p.announces(wire.KeepsApart):
+		return h.Condition & (wire.HasWrites | wire.NoWrites)
+	case p.announces(wire.Unused) || (h.Commands == 0 && len(h.Parents) == 0): // v0.14 tells no more
+		return wire.NoWrites
+	default:
+		return wire.HasWrites
+	}
+}
