@@ -251,8 +251,8 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 // [Group.Divergences]. A merge cannot be undone.
 //
 // Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. Merge
-// fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. Both histories need a
-// leader, and their members must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,
+// fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. The kept history needs a
+// leader, and the members of both must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,
 // or [ErrOutcomeUnknown] if the merge may have started. It is safe to call Merge again: no command is applied twice.
 func (g *handle) Merge(ctx context.Context, history string) error {
 	const op = "groups: merge"

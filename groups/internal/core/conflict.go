@@ -36,7 +36,7 @@ type Conflict struct {
 	Discards HistoryID
 	// Keep is the history that a merge keeps unless the operator chooses. It is zero on an unjoined member.
 	Keep HistoryID
-	Led  bool // both histories have a leader, which a merge needs
+	Led  bool // Keep has a leader, which a merge needs
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -249,9 +249,12 @@ func (c *conflictDetector) mayMergeInto(p *peer) bool {
 	if c.isOrdered(p.hello.HistoryID) {
 		return true
 	}
+	own := c.r.merger.ownWrites(p.hello)
+	if rankUnknown := own == 0 || c.r.merger.peerWrites(p) == 0; rankUnknown && !c.mergesUnasked(p) {
+		return false
+	}
 	if c.needsOrder(p) {
-		// Two histories without writes can only agree on the winner once each knows that of the other.
-		return c.r.merger.ownWrites(p.hello) == wire.NoWrites && c.r.merger.peerWrites(p) != 0
+		return own == wire.NoWrites
 	}
 	return c.related(p.hello, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
 }
@@ -317,7 +320,7 @@ func (c *conflictDetector) list() (out []Conflict) {
 // describe returns the conflict with the history of a peer, without its peers.
 func (c *conflictDetector) describe(p *peer) Conflict {
 	h := p.hello
-	x := Conflict{HistoryID: h.HistoryID, Led: c.lead != 0 && !h.Leader.IsZero()}
+	x := Conflict{HistoryID: h.HistoryID}
 	if !c.inHistory() || !c.related(h, c.historyID, c.ancestry.Parents) {
 		x.Seeded, x.Older = !wire.SeedOf(h.Parents).IsZero(), c.predates(h)
 	}
@@ -327,8 +330,8 @@ func (c *conflictDetector) describe(p *peer) Conflict {
 	if c.isAutomatic(p) && !c.isOtherInstallation(h) {
 		x.Discards, x.Older = c.discardedBy(p), false
 	}
-	if x.Keep = h.HistoryID; c.prevails(p) {
-		x.Keep = c.historyID
+	if x.Keep, x.Led = h.HistoryID, !h.Leader.IsZero(); c.prevails(p) {
+		x.Keep, x.Led = c.historyID, c.lead != 0
 	}
 	return x
 }

@@ -22,7 +22,7 @@ const copyRetryInterval = 10 * time.Second
 
 // dissolution is the state of a member that knows that its history has merged or has removed it, and has not left it yet.
 type dissolution struct {
-	gone    wire.Gone     // after a removal, only Dropped is set
+	gone    wire.Gone     // zero after a removal
 	removal bool          // the history continues without this member
 	saving  bool          // the driver is saving the copy
 	saved   bool          // the copy is safe, or the member leaves without one
@@ -50,27 +50,29 @@ func (mg *merger) onDissolved(x wire.Gone) {
 	mg.leaveDissolved()
 }
 
-// onRemovedWithWrites handles the removal of a member whose store may have the last copy of some writes. lost means that the history
-// is known to lack entries of this member.
-func (mg *merger) onRemovedWithWrites(lost bool) {
-	if mg.dissolution != nil {
-		return
+// verdictWait is how long a removed member waits for a peer that can tell whether the history has its entries.
+const verdictWait = 2 * time.Second
+
+// onRemovedWithWrites handles the removal of a member whose store may have the last copy of some writes.
+func (mg *merger) onRemovedWithWrites() {
+	if mg.dissolution == nil {
+		mg.dissolution = &dissolution{removal: true, retryAt: mg.now + verdictWait}
+		mg.statusChanged()
 	}
-	mg.dissolution = &dissolution{removal: true}
-	if lost {
-		mg.dissolution.gone.Dropped.Writes = 1 // the number is unknown
-	}
-	mg.statusChanged()
 }
 
-// leaveRemoved saves the copy of a removed member, and then lets it join again.
+// leaveRemoved saves the copy of a removed member if it needs one, and then lets it join again.
 func (mg *merger) leaveRemoved() {
-	switch d := mg.dissolution; {
-	case d.saved || mg.r.fetcher.released:
+	switch {
+	case mg.dissolution.saved || mg.r.fetcher.released || mg.r.stores.peersFound(wire.HoldsYourLog):
 		mg.dissolution = nil
 		mg.r.rejoin()
 	case mg.hasFinalState():
-		mg.saveCopy(Event{From: mg.historyID, Commands: mg.userIndex, Dropped: d.gone.Dropped})
+		e := Event{From: mg.historyID, Commands: mg.userIndex}
+		if mg.r.stores.peersFound(wire.LacksYourLog) {
+			e.Dropped = wire.Drops{Writes: 1, Bound: wire.Uncounted}
+		}
+		mg.saveCopy(e)
 	}
 }
 

@@ -209,9 +209,8 @@ func TestResumeInAnIdleGroup(t *testing.T) {
 	}
 }
 
-// A member whose log has lost acknowledged entries fails with ErrCorrupt instead of continuing or waiting for the
-// leader.
-func TestLostEntriesAreFatal(t *testing.T) {
+// A member whose log has lost acknowledged entries gives up its vote instead of continuing or waiting for the leader.
+func TestMemberWithLostEntriesRejoins(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
@@ -244,8 +243,8 @@ func TestLostEntriesAreFatal(t *testing.T) {
 	heartbeat(r.term, last+1)
 	var out Output
 	r.Flush(0, &out)
-	if !errors.Is(out.Fatal, logstore.ErrCorrupt) {
-		t.Errorf("Fatal = %v after losing acknowledged entries, want ErrCorrupt", out.Fatal)
+	if out.Fatal != nil || r.inHistory() || !slices.ContainsFunc(out.Events, func(e Event) bool { return e.Kind == EventOldCopy }) {
+		t.Errorf("after losing acknowledged entries: Fatal = %v, in a history: %v, events %+v", out.Fatal, r.inHistory(), out.Events)
 	}
 }
 

@@ -105,12 +105,6 @@ func (w *storeWitness) observe(h *wire.Hello) {
 
 // suspects reports whether a member has yet to show that its store is as recent as it once was.
 func (w *storeWitness) suspects(p *peer) bool {
-	if len(w.seen) == 0 {
-		return false
-	}
-	if !p.introduced() {
-		return true // the hello precedes all other messages, unless it was lost
-	}
 	return w.isFellow(p) && w.seenOf(p.hello.Member) > max(p.hello.Committed, p.hello.Progress.Last)
 }
 
@@ -177,4 +171,9 @@ func (w *storeWitness) compareLog(theirs position) wire.Condition {
 func (w *storeWitness) mayOutliveLog(p *peer) bool {
 	mayHaveCommands := w.userIndex != 0 || w.replaying()
 	return w.cfg.SavesCopies && mayHaveCommands && w.isFellow(p) && !p.announces(wire.HoldsYourLog)
+}
+
+// peersFound reports whether a connected member of this history has sent a result of compareLog.
+func (w *storeWitness) peersFound(result wire.Condition) bool {
+	return len(w.bondedIf(func(p *peer) bool { return w.isFellow(p) && p.announces(result) })) > 0
 }

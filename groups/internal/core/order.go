@@ -16,6 +16,9 @@ import (
 //	a <-> c    Hello       each reports writes that the other lacks, so both detect the conflict
 //	b -> a, c  MergeOrder  repeated until the histories have merged or the operator cancels
 //	a <-> c    the protocol in merge.go
+//
+// A history without a quorum cannot take part in that protocol. If the order drops it, its members save their copies and leave it,
+// and none of its commands are applied again.
 
 const (
 	orderInterval = 300 * time.Millisecond // a pending merge order is repeated at this interval
@@ -39,6 +42,11 @@ func (c *conflictDetector) orderedToKeep(keep, other wire.HistoryID) bool {
 	return c.isOrdered(other) && c.orders[other].keep == keep
 }
 
+// reaches reports whether a member of a history is connected.
+func (c *conflictDetector) reaches(history wire.HistoryID) bool {
+	return len(c.bondedIf(func(p *peer) bool { return p.announcesHistory(history) })) > 0
+}
+
 // onOrder records that an operator wants this history to merge with another.
 func (c *conflictDetector) onOrder(from id.PeerID, m *wire.MergeOrder) {
 	if from != c.cfg.Self && !c.peers[from].announces(wire.KeepsApart) {
@@ -50,7 +58,7 @@ func (c *conflictDetector) onOrder(from id.PeerID, m *wire.MergeOrder) {
 	} else if m.Keep != c.historyID {
 		return
 	}
-	if !c.inHistory() || len(c.bondedIf(func(p *peer) bool { return p.announcesHistory(other) })) == 0 {
+	if !c.inHistory() || !c.reaches(other) {
 		return
 	}
 	if c.orders == nil {
@@ -58,6 +66,9 @@ func (c *conflictDetector) onOrder(from id.PeerID, m *wire.MergeOrder) {
 	}
 	maps.DeleteFunc(c.orders, func(_ wire.HistoryID, o order) bool { return c.now-o.at >= orderTTL })
 	c.orders[other] = order{m.Keep, c.now}
+	if _, led := c.r.merger.leaderOf(other); led && other == m.Keep && c.r.recoverer.electionOverdue() && !c.vetoed() {
+		c.r.merger.onDissolved(wire.Gone{From: c.historyID, Into: other, Lost: true})
+	}
 }
 
 // process repeats the order for a RequestMerge until the two histories have merged.
@@ -65,10 +76,14 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	fail := func(outcome Failure, reason string) (Response, bool) {
 		return Response{Request: q, Outcome: q.outcome(outcome), Failure: reason}, true
 	}
-	_, led := c.reachableLeader()
+	m := &wire.MergeOrder{Keep: q.history, Drop: q.History}
+	_, keepLed := c.reachableLeader()
 	other, otherLed := c.r.merger.leaderOf(q.History)
-	bothLed := led && otherLed
-	if bothLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
+	if q.Keep == q.History {
+		m.Keep, m.Drop, keepLed = m.Drop, m.Keep, otherLed
+	}
+	isFrozen := func(p *peer) bool { return p.announcesHistory(q.History) && p.hello.Frozen }
+	if keepLed && (c.mergeState.Phase == genesis.Frozen || len(c.bondedIf(isFrozen)) > 0) {
 		q.since = c.now // the merge is in progress, so the request must not time out
 	}
 	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
@@ -81,18 +96,18 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 		return fail(FailedOffline, "this member has left its history")
 	case c.dissolution != nil: // the history has ended, and this member is saving its copy
 		return a, false
-	case late && bothLed:
-		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program and of mosaik")
+	case late && !c.reaches(q.History):
+		return fail(FailedOffline, "this member cannot reach the other history")
+	case late && keepLed:
+		return fail(FailedOffline, "the merge has not started; the leaders of both histories must be connected, and all members must run the same version of the program and of mosaik")
 	case late:
-		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
-	case !bothLed || !c.r.merger.leadersAnnounce(c.peers[other], wire.KeepsApart) || c.now-q.lastAttempt < orderInterval:
+		return fail(FailedOffline, "a merge needs the leader of the history to keep, and this member cannot reach one")
+	case !keepLed || !c.reaches(q.History) || c.now-q.lastAttempt < orderInterval:
+		return a, false
+	case otherLed && !c.r.merger.leadersAnnounce(c.peers[other], wire.KeepsApart): // v0.14 would not protect the kept writes
 		return a, false
 	}
 	q.lastAttempt, q.sent = c.now, true
-	m := &wire.MergeOrder{Keep: q.history, Drop: q.History}
-	if q.Keep == q.History {
-		m.Keep, m.Drop = m.Drop, m.Keep
-	}
 	c.onOrder(c.cfg.Self, m)
 	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.announces(wire.KeepsApart) }) {
 		c.send(peerID, m)

@@ -16,9 +16,11 @@ func TestConflictsOfRestoredHistory(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.formGroup("a")
+	c.node("a").submit("x", 1, false)
+	c.settle()
 	r := c.node("a").eng
 	r.table.Get(r.self).Durable = true
-	r.ancestry.Parents = seededFrom(1)
+	r.ancestry.Parents, r.cfg.NamesMergePolicy = seededFrom(1), true // without a policy, all histories with writes conflict
 	fork := append([]wire.Parent{{HistoryID: r.historyID, Reason: wire.Ordered}}, seededFrom(1)...)
 	for name, x := range map[string]struct {
 		peer                wire.Hello
@@ -31,7 +33,7 @@ func TestConflictsOfRestoredHistory(t *testing.T) {
 		"stranded":             {peer: wire.Hello{Condition: wire.Stranded, Commands: 1}},
 		"fork":                 {peer: wire.Hello{Parents: fork}},
 		"other seed":           {peer: wire.Hello{Parents: seededFrom(2), Expect: 3}, conflict: true},
-		"same seed":            {peer: wire.Hello{Parents: seededFrom(1)}, conflict: true},
+		"same seed":            {peer: wire.Hello{Parents: seededFrom(1), Commands: 1}, conflict: true},
 		"same seed, StartFrom": {peer: wire.Hello{Parents: seededFrom(1)}, startFrom: true},
 		"same seed, no quorum": {peer: wire.Hello{Parents: seededFrom(1), Expect: 3}},
 	} {

@@ -56,7 +56,7 @@ var losingPeer, losingHistory = id.PeerID{2}, wire.HistoryID{2}
 
 func newScreenLab(t *testing.T) *screenLab {
 	c := newCluster()
-	c.configure = func(cfg *Config) { cfg.Durable = true }
+	c.configure = func(cfg *Config) { cfg.Durable, cfg.NamesMergePolicy = true, true }
 	c.formGroup("a")
 	l := &screenLab{c.leader(), t, &recordingScreen{effect: grouphistory.EffectWrite}, &peer{hello: &wire.Hello{HistoryID: losingHistory}}}
 	l.eng.SetAuditor(l.screen)
@@ -107,13 +107,15 @@ func TestScreenFollowsAncestry(t *testing.T) {
 	for name, c := range map[string]struct {
 		own, theirs                     []wire.Parent
 		ranAlone, unused, loserExpected bool
+		noPolicy                        bool
 		want                            string
 		observed                        uint64
 	}{
 		"service and lone node":     {want: "protect", observed: firstIndex},
 		"two lone nodes":            {ranAlone: true, want: "open", observed: firstIndex},
+		"without a merge policy":    {ranAlone: true, noPolicy: true, want: "protect", observed: firstIndex},
 		"service without writes":    {unused: true, want: "open", observed: firstIndex},
-		"two services":              {loserExpected: true, want: "open", observed: firstIndex},
+		"two services":              {loserExpected: true, want: "protect", observed: firstIndex},
 		"automatic forks":           {own: plain, theirs: plain, want: "open", observed: 5},
 		"winner was recovered":      {own: fork(wire.Ordered, 5, 5), theirs: plain, want: "protect", observed: 5},
 		"loser was recovered":       {own: plain, theirs: fork(wire.Ordered, 5, 5), want: "protect", observed: 5},
@@ -121,7 +123,7 @@ func TestScreenFollowsAncestry(t *testing.T) {
 		"unrelated recovery":        {theirs: unrelatedRecovery, ranAlone: true, want: "open", observed: firstIndex},
 		"winner has inherited more": {own: fork(wire.Availability, 5, 6), theirs: plain, want: "open unalign", observed: 6},
 		"winner was restored":       {own: seed, ranAlone: true, want: "open unalign", observed: firstIndex},
-		"loser was restored":        {theirs: seed, ranAlone: true, want: "open unalign", observed: firstIndex},
+		"loser was restored":        {theirs: seed, ranAlone: true, want: "protect unalign", observed: firstIndex},
 		"forks of one restore":      {own: append(plain, seed...), theirs: append(plain, seed...), want: "open", observed: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,6 +137,7 @@ func TestScreenFollowsAncestry(t *testing.T) {
 			if c.loserExpected {
 				l.loser.hello.Condition = wire.Protected
 			}
+			l.eng.cfg.NamesMergePolicy = !c.noPolicy
 			l.eng.ancestry.HistoryID = winner
 			l.eng.ancestry.Parents, l.loser.hello.Parents = c.own, c.theirs
 			expect(t, "the observed index", l.eng.merger.newReplayScreen(l.loser).observed, c.observed)

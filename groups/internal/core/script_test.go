@@ -38,7 +38,7 @@ import (
 //	sent [before]                print the messages since the last sent, except hellos, heartbeats and
 //	                             acknowledgments; with before, discard them instead
 //
-// start also accepts the options leases and snapshots. The latter limits logs to four entries.
+// start also accepts the options leases, merges and snapshots. merges names a merge policy, and snapshots limits logs to four entries.
 func TestScripts(t *testing.T) {
 	files, err := os.ReadDir("testdata")
 	if err != nil {
@@ -163,7 +163,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "start":
 		for _, name := range arg {
-			if name == "leases" || name == "snapshots" {
+			if name == "leases" || name == "merges" || name == "snapshots" {
 				continue
 			}
 			s.start(name, func(c *Config) {
@@ -171,6 +171,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 				c.MaxInflight = number(t, d, "inflight", c.MaxInflight)
 				c.MaxPendingCalls = number(t, d, "calls", c.MaxPendingCalls)
 				c.MaxVoters = number(t, d, "voters", c.MaxVoters)
+				c.NamesMergePolicy = slices.Contains(arg, "merges")
 				if slices.Contains(arg, "leases") {
 					c.LeaseClock, c.LeaseError = func() time.Duration { return s.now + time.Hour }, 10*time.Millisecond
 				}

@@ -83,9 +83,9 @@ func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
 	text := fmt.Sprintf(`; to keep %s and save a copy of %s, run "mosaik merge %s %[2]s --keep %[1]s --yes"`,
 		keep, drop, diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")))
 	if !c.Led {
-		text += fmt.Sprintf(" once both have a quorum, or stop the hosts of %s and move their data directories away", drop)
+		text += fmt.Sprintf(" once %s has a quorum or is recovered", keep)
 	}
-	return text + "; to keep both, give each its own network name"
+	return text + fmt.Sprintf("; --keep %s chooses the other; to keep both, give each its own network name", drop)
 }
 
 // conflictRemedies returns the remedy for the first of the conflicts, or an empty string. The others follow once it is resolved.

@@ -18,11 +18,11 @@ type twoHistories struct {
 	first, second core.HistoryID
 }
 
-// newTwoHistories bootstraps the histories separately and then connects them. onDisk has an element for each history.
+// newTwoHistories bootstraps two histories that name a merge policy, and then connects them. onDisk has an element for each history.
 func newTwoHistories(t *testing.T, expect int, onDisk [2]bool) *twoHistories {
 	cryptotest.SetGlobalRandom(t, 1)
 	s := emptyFixture(t, 1)
-	s.Program = "1"
+	s.Program, s.NamesMergePolicy = "1", true
 	s.partition(func(i int) int { return i / 2 }, 4)
 	for i := range 4 {
 		if onDisk[i/2] {
@@ -74,7 +74,7 @@ func (h *twoHistories) reportsConflict(n *Node, with core.HistoryID) {
 	}
 }
 
-// orderMerge asks a member to merge with another history and waits for the response.
+// orderMerge asks a member to merge another history into its own, and waits for the response.
 func (h *twoHistories) orderMerge(n *Node, other core.HistoryID) (result core.Response) {
 	h.t.Helper()
 	q := &core.Request{Kind: core.RequestMerge, History: other, Host: func(a core.Response) { result = a }}
@@ -166,8 +166,28 @@ func TestUpgradeDuringConflict(t *testing.T) {
 	}
 }
 
-// A merge order fails while the other leader is unreachable, and has no effect later.
-func TestMergeOrderNeedsBothLeaders(t *testing.T) {
+// An operator can drop a history that has no quorum, but cannot keep it.
+func TestMergeOfHistoryWithoutQuorum(t *testing.T) {
+	x := newTwoHistories(t, 2, [2]bool{true, true})
+	x.Crash(x.nodes[3], false)
+	x.Run(10 * time.Second)
+	if result := x.orderMerge(x.nodes[2], x.first); !strings.Contains(result.Failure, "needs the leader of the history to keep") {
+		t.Errorf("merge order returned %+v", result)
+	}
+	if result := x.orderMerge(x.nodes[0], x.second); result.Failure != "" {
+		t.Fatalf("merge order returned %+v", result)
+	}
+	late := x.Start(3, core.Normal, 2)
+	x.within(time.Minute, "one history", x.Converged)
+	for _, n := range []*Node{x.nodes[2], late} {
+		if sum := x.read(n); sum != "2" || !hasEvent(n, core.EventSaveCopy) || !hasEvent(n, core.EventDropped) {
+			t.Errorf("%v has the sum %s and the events %+v", n, sum, n.Events)
+		}
+	}
+}
+
+// A merge order fails while the other history is unreachable, and has no effect later.
+func TestMergeOrderNeedsBothHistories(t *testing.T) {
 	x := newTwoHistories(t, 2, [2]bool{true, true})
 	x.Run(time.Second)
 	x.partition(func(i int) int { return i / 2 }, 4)
@@ -178,11 +198,12 @@ func TestMergeOrderNeedsBothLeaders(t *testing.T) {
 	x.stayApart()
 }
 
-// Histories merge automatically if one of them is volatile, or if they expect only one member.
+// Histories that name a merge policy merge automatically if one of them is volatile, or if they expect only one member.
 func TestNoConflict(t *testing.T) {
 	t.Run("one in memory", func(t *testing.T) { newTwoHistories(t, 2, [2]bool{true, false}).merged() })
 	t.Run("one member expected", func(t *testing.T) {
 		s := emptyFixture(t, 1)
+		s.NamesMergePolicy = true
 		s.partition(func(i int) int { return i }, 2)
 		for i := range 2 {
 			s.Disks[i] = s.newDisk()

@@ -44,6 +44,7 @@ func (r *splitRun) forceRecovery(n *Node) (bool, error) {
 		return false, nil
 	}
 	r.w.tracef("%v is recovered by order", n)
+	r.recovered = true
 	o.SetWall(n.clocks().Wall)
 	if err := o.Fork(); err != nil {
 		return false, fmt.Errorf("n%d: %w", n.Index, err)
@@ -56,6 +57,8 @@ type recoveryOptions struct {
 	tune func(*core.Config)
 	// rough adds partitions, volatile members that never crash, and possibly an observer.
 	rough bool
+	// noPolicy keeps the default, with which no merge applies a command again.
+	noPolicy bool
 }
 
 // runForcedRecovery runs a durable group whose nodes crash and restart, alone or together, while an uninformed operator
@@ -63,6 +66,7 @@ type recoveryOptions struct {
 func runForcedRecovery(t *testing.T, seed uint64, x recoveryOptions) (r *splitRun, recoveries int, err error) {
 	r = newSplitRun(t, seed, x.tune)
 	w := r.w
+	w.NamesMergePolicy = !x.noPolicy
 	for i := range r.n {
 		pref := core.Normal
 		if i < 2 || !x.rough || w.Rng.IntN(3) > 0 {
@@ -138,6 +142,7 @@ func (r *splitRun) partition() {
 func TestForcedRecovery(t *testing.T) {
 	for name, x := range map[string]recoveryOptions{
 		"whole logs": {}, "compacted logs": {tune: compactEagerly}, "rough": {rough: true}, "rough compacted": {tune: compactEagerly, rough: true},
+		"no policy": {rough: true, noPolicy: true}, "no policy compacted": {tune: compactEagerly, rough: true, noPolicy: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			orders, done, followed := 0, 0, 0

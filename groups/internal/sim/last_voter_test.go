@@ -166,11 +166,13 @@ func TestVoterAwaitsLastVoterAfterSnapshot(t *testing.T) {
 }
 
 // delayRemovalUntilMarker drops the acknowledgments of the removal until the departing member has stored a later snapshot marker.
+// It gives up after three seconds, because the leader proposes no marker while an earlier one is uncommitted.
 func (g *twoVoters) delayRemovalUntilMarker() {
 	removal, marker := uint64(math.MaxUint64), uint64(math.MaxUint64)
+	deadline := g.Now() + 3*time.Second
 	g.Filter = func(from, _ *Node, m wire.Message) bool {
 		x, ok := m.(*wire.Raft)
-		if !ok {
+		if !ok || g.Now() > deadline {
 			return true
 		}
 		for _, e := range x.Msg.Entries {

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// resolveConflicts plays an operator who checks the status of all nodes every few seconds, and orders the merges that discard a
-// compacted history.
+// resolveConflicts plays an operator who checks the status of all nodes every few seconds, and orders the merges that it
+// recommends.
 func (r *splitRun) resolveConflicts() {
 	r.w.After(3*time.Second, r.resolveConflicts)
 	for _, n := range r.w.nodes {
@@ -17,9 +17,9 @@ func (r *splitRun) resolveConflicts() {
 			continue
 		}
 		for _, c := range n.Status.Conflicts {
-			if !c.Discards.IsZero() {
+			if !c.Keep.IsZero() {
 				r.inConflict = append(r.inConflict, n.Status.HistoryID, c.HistoryID)
-				q := &core.Request{Kind: core.RequestMerge, History: c.HistoryID, Host: func(core.Response) {}}
+				q := &core.Request{Kind: core.RequestMerge, History: c.HistoryID, Keep: c.Keep, Host: func(core.Response) {}}
 				n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 			}
 		}
@@ -39,7 +39,8 @@ func (r *splitRun) checkDiscarded() error {
 				return fmt.Errorf("%v has dropped %v writes of %x without a copy", n, e.Dropped, e.From[:4])
 			}
 			lacks := func(x core.Index) bool { return r.logs[e.From][x] != "" && r.logs[e.From][x] != r.logs[e.Into][x] }
-			if lacks(e.Commands) && !slices.Contains(r.inConflict, e.From) {
+			afterRecovery := r.recovered && !r.w.NamesMergePolicy // the recovery is the order
+			if lacks(e.Commands) && !slices.Contains(r.inConflict, e.From) && !afterRecovery {
 				return fmt.Errorf("%v has dropped %v writes of %x without an order", n, e.Dropped, e.From[:4])
 			}
 		}

@@ -55,6 +55,7 @@ func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 	r.expect, r.durable, r.compact = 3+2*(w.Rng.IntN(4)/3), w.Rng.IntN(2) == 0, w.Rng.IntN(2) == 0
 	mixed, versions := w.Rng.IntN(6) == 0 && !undo, w.Rng.Uint64()
 	r.released = func(node int) bool { return undo || (mixed && versions>>node&1 != 0) }
+	w.NamesMergePolicy, r.recovered = mixed || undo || seed%2 == 1, true
 	w.Tune = func(c *core.Config) {
 		if r.compact {
 			compactEagerly(c)

@@ -296,6 +296,7 @@ func TestSeparateHistoriesMerge(t *testing.T) {
 			for seed := uint64(1); seed <= sample(20); seed++ {
 				s := emptyFixture(t, seed)
 				w := s.World
+				w.NamesMergePolicy = len(with) == 4 // a history without commands joins in any case
 				apart := func() {
 					for _, pair := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
 						w.blocked[pair], w.blocked[[2]int{pair[1], pair[0]}] = true, true

@@ -24,6 +24,7 @@ type splitRun struct {
 	seq     int
 
 	inConflict []core.HistoryID // the histories whose merge an operator has ordered
+	recovered  bool             // an operator has recovered a history
 }
 
 func (r *splitRun) client(c int) {
@@ -202,11 +203,11 @@ func (r *splitRun) linearizable() error {
 	return nil
 }
 
-// newSplitRun returns a run with two to five nodes, which are not started yet.
+// newSplitRun returns a run with two to five nodes, which are not started yet. They name a merge policy.
 func newSplitRun(t *testing.T, seed uint64, tune func(*core.Config)) *splitRun {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 10 * time.Millisecond})
-	w.Tune = tune
+	w.Tune, w.NamesMergePolicy = tune, true
 	if *trace {
 		w.EnableTrace()
 	}

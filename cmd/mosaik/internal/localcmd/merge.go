@@ -24,7 +24,7 @@ func MergeCommand() *cobra.Command {
 		Short: "Merge two conflicting histories of a group or collection",
 		Long: `Ends a conflict between two histories of a group, which both have writes. Their ids and the whole
 command appear in the log and in "mosaik groups". Run it as the user of the service, on a host with
-a running member of either history. Both histories need a quorum.
+a running member of either history. The history to keep needs a quorum.
 
 --keep chooses the history to keep. Without it, HISTORY must be the history that this host is not
 in, and the command keeps the one that the status recommends.
