@@ -39,7 +39,8 @@
 //
 // By default, a node has a random identity, discovers only nodes on the same host and keeps all state in memory. Use
 // [WithReach], [WithPeers] and [WithSecret] to connect hosts, and [WithKeyFile] with [WithStorage] to keep state across
-// restarts. [WithLogger], [WithMetrics], [WithTracing] and [Network.Status] make a node observable.
+// restarts. To bootstrap groups and collections, several hosts need either the complete list of peers or [WithMembers].
+// [WithLogger], [WithMetrics], [WithTracing] and [Network.Status] make a node observable.
 //
 // # Security
 //
@@ -186,6 +187,9 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 		if err := setZone(&cfg, zone); err != nil {
 			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", ZoneEnv, err)
 		}
+	}
+	if err := applyMembersEnv(&cfg, os.Getenv(MembersEnv)); err != nil {
+		return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", MembersEnv, err)
 	}
 	if !cfg.HasMemoryLimit {
 		limit, err := memory.LimitFromEnv(memory.Limit{})

@@ -117,6 +117,9 @@ func WithAdvertise(addrs ...string) Option {
 // has other peers, so that a partitioned network reconnects. An address can also be a multiaddr, or the string form of
 // a [PeerAddr], which is treated as in [WithBootstrap].
 //
+// A list of at least two hosts that includes this node also lets it bootstrap a group without a number of members, once all of
+// those hosts have responded. Each entry must then stand for one host. Otherwise, see [WithMembers].
+//
 // Each string may contain any number of addresses, separated by commas, spaces or newlines. The option can be repeated.
 // If no address is passed, the environment variable MOSAIK_PEERS applies; see [PeersEnv].
 func WithPeers(addrs ...string) Option {

@@ -47,7 +47,7 @@
 // # Options for production
 //
 //   - [ExpectMembers] sets the number of writers, more than half of which must be present to bootstrap the collection.
-//     Without it, nodes that cannot reach each other may each bootstrap the collection (split brain).
+//     [mosaik.WithMembers] sets it for all collections of a node. Several hosts need a number or the complete list of peers.
 //   - [mosaik.WithStorage] and [mosaik.WithKeyFile] keep the replicas and the identity of a node across restarts.
 //   - [mosaik.WithReach] lets nodes on different hosts discover each other.
 //   - [mosaik.WithSecret] keeps other nodes out of the network. [WithSecret] and [RequireTicket] restrict one collection.

@@ -24,8 +24,7 @@ type KeyedLock struct{ lockHandle }
 
 const maxLockKey = 4096
 
-// NewKeyedLock opens the keyed lock with this name. It is unrelated to a [Lock] with the same name. Set [ExpectMembers]
-// to prevent split brain; see [NewLock].
+// NewKeyedLock opens the keyed lock with this name. It is unrelated to a [Lock] with the same name.
 func NewKeyedLock(net *mosaik.Network, name string, opts ...Option) (*KeyedLock, error) {
 	l, err := openLock(net, engine.KindKeyedLock, name, typePairOf[string, LockHolding]{}, opts)
 	if err != nil {

@@ -48,8 +48,7 @@ func LeaseTime(d time.Duration) Option {
 	})
 }
 
-// NewLock opens the lock with this name. Set [ExpectMembers] to prevent split brain: without it, two nodes that cannot
-// reach each other may both bootstrap the lock and both hold it until they meet.
+// NewLock opens the lock with this name. It does not wait for other nodes.
 func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 	l, err := openLock(net, engine.KindLock, name, typePairOf[empty, LockHolding]{}, opts)
 	if err != nil {

@@ -28,9 +28,6 @@ type Log[T any] struct {
 }
 
 // NewLog opens the log with this name, and keeps a replica of it on this node. It does not wait for other nodes.
-//
-// Set [ExpectMembers] if several nodes open the log. Without it, two nodes that cannot reach each other may both bootstrap the
-// log. When they meet, the items of one history are appended to the other and get new offsets; see [ErrHistoryChanged].
 func NewLog[T any](net *mosaik.Network, name string, opts ...Option) (*Log[T], error) {
 	log, h, err := openLog(net, name, typePairOf[empty, T]{}, opts)
 	if err != nil {

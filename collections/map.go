@@ -24,8 +24,8 @@ type MapReader[K comparable, V any] struct{ *handle }
 type Map[K comparable, V any] struct{ MapReader[K, V] }
 
 // NewMap opens the map with this name for reading and writing. It does not wait for other nodes. Each write waits until
-// the map is online; use [When.Online] to wait without writing. The first writer bootstraps the map, unless
-// [ExpectMembers] requires more writers.
+// the map is online; use [When.Online] to wait without writing. [ExpectMembers] describes which writers
+// may bootstrap the map.
 func NewMap[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*Map[K, V], error) {
 	c, err := open[K, V](net, engine.KindMap, name, false, opts)
 	if err != nil {

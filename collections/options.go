@@ -147,8 +147,8 @@ func WithStorage(s logstore.Store) Option {
 }
 
 // ExpectMembers sets the expected number of writers. More than half of them must be present to bootstrap the
-// collection; see [groups.ExpectMembers]. Set it wherever writes must not be lost. Without it, two nodes that cannot
-// reach each other may both bootstrap the collection (split brain), and the two histories are merged when they meet.
+// collection. The default is the node's number; see [mosaik.WithMembers]. Without either, the first writer on one host bootstraps
+// the collection, and writers on several hosts need the complete list of peers; see [groups.ExpectMembers].
 func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups.ExpectMembers(n))) }
 
 // Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never

@@ -1,8 +1,11 @@
 package discovery
 
 import (
+	"slices"
+
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Seeds implements [agent.Agent].
@@ -40,7 +43,34 @@ func (na nodeAgent) Seeds() (out agent.Seeds) {
 			out.Silent++
 		}
 	}
+	out.Listed, out.Incomplete = na.listedPeers(ns.addresses.All())
 	return out
+}
+
+// listedPeers returns [agent.Seeds.Listed] and [agent.Seeds.Incomplete].
+func (d *Discovery) listedPeers(addresses []overlay.Address) (others []agent.ListedPeer, incomplete string) {
+	var all []agent.ListedPeer
+	for _, a := range addresses {
+		peer, single := a.SinglePeer()
+		if !single || transport.IsService(a.Raw) {
+			return nil, "its peer " + a.Raw + " is a name for several hosts"
+		}
+		all = append(all, agent.ListedPeer{Name: a.Raw, ID: peer})
+	}
+	for _, a := range d.env.Bootstrap {
+		all = append(all, agent.ListedPeer{Name: d.Describe(a.ID), ID: a.ID})
+	}
+	mayBeSelf := func(p agent.ListedPeer) bool { return p.ID == d.self || p.ID.IsZero() }
+	others = slices.DeleteFunc(slices.Clone(all), func(p agent.ListedPeer) bool { return p.ID == d.self })
+	switch {
+	case len(all) == 0:
+		return nil, "no list of peers"
+	case len(all) == 1 || len(others) == 0:
+		return nil, "its list of peers has only one host"
+	case !slices.ContainsFunc(all, mayBeSelf):
+		return nil, "its list of peers does not include this node"
+	}
+	return others, ""
 }
 
 // RefreshSeeds implements [agent.Agent].

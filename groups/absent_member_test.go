@@ -25,6 +25,9 @@ import (
 // counterEnv makes the test binary run serveCounter for the named group.
 const counterEnv = "MOSAIK_GROUPS_TEST_COUNTER"
 
+// numberless names the group that has no number of members. All others expect three.
+const numberless = "numberless"
+
 func init() {
 	if name := os.Getenv(counterEnv); name != "" {
 		if err := serveCounter(name); err != nil {
@@ -41,7 +44,11 @@ func serveCounter(name string) error {
 		return err
 	}
 	defer net.Close()
-	g, err := groups.Join(net, groups.KeyFrom(name), newCounter, groups.ExpectMembers(3), shortBootstrap)
+	opts := []groups.Option{shortBootstrap}
+	if name != numberless {
+		opts = append(opts, groups.ExpectMembers(3))
+	}
+	g, err := groups.Join(net, groups.KeyFrom(name), newCounter, opts...)
 	if err != nil {
 		return err
 	}
@@ -205,4 +212,23 @@ func TestUnrelatedStoppedProcess(t *testing.T) {
 	if limit := 3 * time.Second; took > limit {
 		t.Errorf("the next command took %v, want at most %v", took, limit)
 	}
+}
+
+// A stopped process has the group. A new member has never had its catalog entry, as after a purge, and must not bootstrap the group.
+func TestStoppedProcessBlocksBootstrap(t *testing.T) {
+	tier.Need(t, tier.CI, "the first round of discovery waits for the stopped process")
+	t.Parallel()
+	h := newOneHost(t)
+	first := h.start(numberless, 1)[0]
+	equal(t, "first command", first.Ask("add"), "1 <nil>")
+	first.Signal(syscall.SIGSTOP)
+	second := h.start(numberless, 1)
+	h.await(second, "ready=true", fmt.Sprintf("process %d is running", first.Pid()))
+	time.Sleep(time.Second) // five bootstrap delays
+	if status := second[0].Ask("status"); !strings.Contains(status, "ready=false voters=0") {
+		t.Fatalf("status %s while the first process is stopped", status)
+	}
+	first.Signal(syscall.SIGCONT)
+	h.await(second, "ready=true")
+	equal(t, "second command", second[0].Ask("add"), "2 <nil>")
 }

@@ -122,34 +122,6 @@ func TestIncompatibleMemberBlocksBootstrap(t *testing.T) {
 	})
 }
 
-// Join logs a warning for a durable group that could be bootstrapped twice.
-func TestDurableWithoutExpectMembers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		net := testnet.Simulated(t, 0)
-		var log logBuffer
-		net.Add(mosaik.WithLogger(log.logger()))
-		warned := func() int { return log.count(`"level":"WARN"`, "without groups.ExpectMembers") }
-		for _, opts := range [][]groups.Option{
-			{},
-			{groups.WithStorage(newFakeDisk()), groups.ExpectMembers(1)},
-			{groups.WithStorage(newFakeDisk()), groups.BootstrapAlone()},
-		} {
-			join(t, net.Node(0), groups.RandomKey(), opts...)
-		}
-		if n := warned(); n != 0 {
-			t.Errorf("%d warnings about groups that need none", n)
-		}
-		on := groups.WithStorage(newFakeDisk())
-		key := groups.RandomKey()
-		join(t, net.Node(0), key, on)
-		join(t, net.Node(0), key, on)
-		if n := warned(); n != 1 {
-			t.Errorf("%d warnings, want one", n)
-		}
-	})
-}
-
 // The status names each peer that is known only by its address once, by that address.
 func TestBlockingPeersAreNamedByAddress(t *testing.T) {
 	t.Parallel()

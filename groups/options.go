@@ -196,8 +196,10 @@ func WithConsensus(c Consensus) Option {
 // cannot both bootstrap the group, as long as at most n members take part. Each restart of a member without a durable
 // log counts as an additional member.
 //
-// The default is 1: the first member bootstraps the group alone. If two members do so independently, their histories
-// merge when they meet.
+// The default is the node's number; see [mosaik.WithMembers]. Without either, a member on one host bootstraps the group alone,
+// unless another process there may have it. A member that can have peers on other hosts does so only if its list of peers has at
+// least two hosts, including its own, and all of them have responded. Any other member only joins. If it finds no group, its
+// calls fail with [ErrOffline]. With n = 1, a member bootstraps alone without such a list. See docs/operate/split-brain.md.
 //
 // Start all members with the same n. If the values differ, connected members use the largest value, and no member votes
 // for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's
@@ -220,8 +222,9 @@ func ExpectMembers(n int) Option {
 // Without this option, a member does not bootstrap in the following cases, which Status().Reason reports:
 //
 //   - A peer is rejected because of its network secret, its ticket or its command type.
-//   - A member is in the catalog but unreachable.
-//   - A bootstrap peer has never responded.
+//   - A member is unreachable, but is in the catalog or has a running process on this host.
+//   - A bootstrap peer has not responded.
+//   - The member can have peers on other hosts, but has neither a number of members nor a list of all hosts.
 //   - This member or a connected member has seen a history on disk.
 //   - This member's store belonged to the group before the member was removed. The option discards its copy of the data.
 //

@@ -35,7 +35,9 @@ const (
 	CodeBootstrapping Code = "bootstrapping"
 	// CodeTooFewMembers means that a new group, or a group in memory, is waiting for enough of its expected members.
 	CodeTooFewMembers Code = "too-few-members"
-	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers.
+	// CodeMembersUnknown means that the member has not found the group, and has neither a number of members nor a list of all hosts with which to bootstrap it.
+	CodeMembersUnknown Code = "members-unknown"
+	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers or only join.
 	CodeOnlyObservers Code = "only-observers"
 	// CodeBootstrapBlocked means that the member does not bootstrap the group, because it may exist on an unreachable peer.
 	CodeBootstrapBlocked Code = "bootstrap-blocked"

@@ -30,7 +30,7 @@ func nodeCommand() *cobra.Command {
 	var advertise, tags []string
 	var name, level, quota, reserve, zone, leaderTag string
 	var noMapping, noComparison, earlyCommit bool
-	var maxAttempts int
+	var maxAttempts, members int
 	var maxDowntime time.Duration
 	var retention logRetentionFlags
 	cfg := daemon.Config{}
@@ -46,6 +46,9 @@ Three such nodes form a replicated store for shell scripts and programs in any l
   export MOSAIK_SECRET=$(cat secret)
   mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
+
+Beyond one host, a node bootstraps a collection only if it has --members, or if --peer lists all
+hosts, including its own, and all of them respond. Otherwise it only joins existing collections.
 
 If "mosaik map put" makes the first write to such a collection, its keys and values are strings.
 If a Go program opens the collection first, the collection has that program's types.
@@ -71,6 +74,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			}
 			if zone != "" {
 				opts = append(opts, netflags.Option("zone", mosaik.WithZone(zone)))
+			}
+			if members != 0 {
+				opts = append(opts, netflags.Option("members", mosaik.WithMembers(members)))
 			}
 			if cmd.Flags().Changed("max-downtime") {
 				opts = append(opts, netflags.Option("max-downtime", mosaik.WithMaxDowntime(maxDowntime)))
@@ -147,7 +153,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	retention.add(cmd, "each --event-log")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
 	flags.StringVar(&reserve, "disk-reserve", "", "free `size` of the disk below which writes that add data are rejected, such as 2GiB; the default is 256MiB, or less on a small disk, and 0 disables it")
-	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
+	flags.IntVar(&members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present (default $"+mosaik.MembersEnv+")")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection except logs, such as 512MiB; it is stored in the collection, and 0 removes it")
 	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, and 0 removes it")
 	flags.StringArrayVar(&advertise, "advertise", nil, "`address` that other nodes dial, such as a router's forwarded port or a container's published port; may be repeated")

@@ -111,6 +111,7 @@ func TestPackageCommentListsAllCommands(t *testing.T) {
 var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_REACH", "every node", "The [reach](../operate/network.md#choose-a-reach): `host` (default), `lan` or `internet`."},
 	{"MOSAIK_PEERS", "every node", "Comma-separated addresses of bootstrap peers."},
+	{"MOSAIK_MEMBERS", "every node", "The [number of members](../operate/split-brain.md) of each group and collection that has no `ExpectMembers` option."},
 	{"MOSAIK_DHT_ROUTERS", "every node", "Comma-separated addresses of DHT bootstrap routers, which replace the public routers."},
 	{"MOSAIK_MEMORY_LIMIT", "every node", "The [memory limit](../operate/memory.md), such as `512MiB`, or `0` for none."},
 	{"MOSAIK_ZONE", "every node", "The [zone](../operate/members.md#zones) of the node. By default, it has none."},

@@ -49,6 +49,7 @@ type Config struct {
 	Names       *names.Table // names of peers; if nil, Open creates a table
 	Key         ed25519.PrivateKey
 	MaxDowntime time.Duration // see mosaik.WithMaxDowntime; zero selects the default
+	Members     int           // see mosaik.WithMembers; zero if the node has no number
 	Ephemeral   bool          // Key was generated for this node and is not stored
 	Reach       transport.Reach
 	Listen      []string
@@ -261,6 +262,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.serveStatus)
+		host.Handle(protocolHeldGroups, n.serveHeldGroups)
 		host.Handle(protocolBackupSession, n.serveBackupSession)
 		host.Handle(protocolMerge, n.serveMerge)
 		host.Handle(protocolRecover, n.serveRecover)

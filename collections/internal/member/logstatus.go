@@ -41,9 +41,6 @@ func (c *replicaView) describeLog(s *exchange.Status) {
 			return
 		}
 	}
-	if len(s.Group.Members) > 1 && c.group.Policy().ExpectMembers <= 1 {
-		s.Note = "the log has several members but no ExpectMembers, so a second bootstrap could change offsets"
-	}
 }
 
 // consumersOf  returns the cursors and worker groups, starting with those that have a warning or are closest to losing items.

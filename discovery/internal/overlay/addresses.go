@@ -104,6 +104,26 @@ func (a *Address) SilentHosts(reached func(id.PeerID) bool) (n int, pooled bool)
 	return n, pooled
 }
 
+// SinglePeer returns the node behind the address, or zero if a relevant target has never responded. single is false if the
+// address leads to several nodes.
+func (a *Address) SinglePeer() (peer id.PeerID, single bool) {
+	unknown := false
+	for _, s := range a.Relevant() {
+		switch {
+		case s.Peer.IsZero():
+			unknown = true
+		case peer.IsZero():
+			peer = s.Peer
+		case peer != s.Peer:
+			return id.PeerID{}, false
+		}
+	}
+	if unknown {
+		return id.PeerID{}, true
+	}
+	return peer, true
+}
+
 // Failure returns the errors of name resolution and of all relevant targets, or nil if there are none.
 func (a *Address) Failure() error {
 	var all multiError

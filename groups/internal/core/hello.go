@@ -120,7 +120,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 	p := h.peers[peerID]
 	m := &wire.Hello{
 		Seq: h.version, Ask: ask || p.ackedVersion != h.version,
-		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.cfg.Preference),
+		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.r.joiner.statedPreference()),
 		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
 		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen || h.dissolution != nil, Gone: h.endedHistories,

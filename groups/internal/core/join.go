@@ -19,9 +19,8 @@ const successorWait = 3 * time.Second
 
 // joiner brings an unjoined member into a history. If a bonded peer has a history, the member asks to join it.
 // Otherwise, after a delay for discovering peers, the unjoined member with the lowest rank bootstraps a history; see
-// bootstrap.go and claim.go. Each further rank waits half a second longer, so that it takes over if that member crashes. If only one
-// member is expected, two peers that do not find each other in time bootstrap two histories, which merge when they
-// meet; see merge.go.
+// bootstrap.go and claim.go. Each further rank waits half a second longer, so that it takes over if that member crashes.
+// obstacles.go has the reasons not to bootstrap a history.
 //
 // Example: d joins the history of a, b and c, and b is the leader (testdata/example_joining.txt).
 //
@@ -135,8 +134,9 @@ func (j *joiner) next() joinStep {
 		p := j.peers[peerID]
 		h := p.hello
 		if !p.introduced() {
-			// The peer may have a history. The wait is limited, so that a peer that never responds cannot prevent the bootstrap.
-			silent = silent || !j.responseOverdue(peerID, p.upSince, j.cfg.BootstrapDelay)
+			// The peer may have a history. Unless the member needs a roll call, the wait is limited, so that a peer that never
+			// responds cannot prevent the bootstrap.
+			silent = silent || j.cfg.NeedsRollCall || !j.responseOverdue(peerID, p.upSince, j.cfg.BootstrapDelay)
 			continue
 		}
 		if j.inObsoleteHistory(h) {

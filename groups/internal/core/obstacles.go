@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -24,9 +25,27 @@ func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	r.advance(now)
 	if !slices.Equal(list, r.joiner.obstacles) {
 		r.joiner.recordBlocked() // the previous obstacles may have lasted until now
+		before := r.joiner.statedPreference()
 		r.joiner.obstacles = list
+		if r.joiner.statedPreference() != before {
+			r.hellos.announce()
+		}
 		r.statusChanged()
 	}
+}
+
+// onlyJoins reports whether this member is unjoined, and lacks both a number of members and a list of all hosts.
+func (j *joiner) onlyJoins() bool {
+	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.NoList })
+}
+
+// statedPreference returns the preference for the hello. A member that only joins poses as an observer until it has joined, so
+// that its peers do not count on its vote in a bootstrap.
+func (j *joiner) statedPreference() Preference {
+	if j.onlyJoins() {
+		return Observer
+	}
+	return j.cfg.Preference
 }
 
 // verdict judges what this member knows about the group.
@@ -35,7 +54,8 @@ func (j *joiner) verdict() bootstrap.Verdict {
 	return bootstrap.Judge(bootstrap.Evidence{
 		Obstacles: j.withoutVanished(), Removed: j.wasRemoved(), Known: j.knowsHistory() || len(j.witnesses()) > 0,
 		Durable: j.cfg.Durable, Alone: j.cfg.BootstrapAlone, Restored: j.cfg.Restored || j.silentLost, Overridden: j.overridden(),
-		Created: j.cfg.Created, Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),
+		Created: j.cfg.Created, RollCall: j.cfg.NeedsRollCall,
+		Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),
 	})
 }
 
@@ -87,7 +107,11 @@ func (j *joiner) tickObstacles() {
 	}
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
 	connecting := j.delayedTo > j.unjoinedSince && j.now < j.delayedTo+2*j.cfg.BootstrapDelay
+	searching := connecting || j.pendingDiscovery() != ""
 	persistent := func(o Obstacle) bool {
+		if o.Kind == bootstrap.NoList {
+			return !searching
+		}
 		// Every start waits for discovery, so that wait is no sign of a problem.
 		return o.Kind != bootstrap.Discovery && !(connecting && o.Kind == bootstrap.SilentMember)
 	}
@@ -128,6 +152,14 @@ func (j *joiner) whyBlocked() string {
 		}
 	}
 	return out.String()
+}
+
+// onlyJoinsReason explains the wait of a member that only joins, while no connected peer has the group or can bootstrap it.
+func (j *joiner) onlyJoinsReason() reason.Reason {
+	if !j.blocked {
+		return reason.New(status.CodeJoining, "looking for the group"+j.whyBlocked())
+	}
+	return reason.New(j.blockedCode(), "no reachable peer has the group"+j.whyBlocked())
 }
 
 // blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.

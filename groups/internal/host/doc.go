@@ -63,6 +63,7 @@
 //	state.go, reasons.go        status, and the reasons why a group is offline
 //	ready.go, lag.go            readiness, and the reasons why a member stays behind
 //	obstacles.go, seeds.go      reasons not to bootstrap a group
+//	rollcall.go                 asking the listed peers before a bootstrap
 //	events.go, isolation.go     events and log messages
 //	history.go, conflict.go     merges, quorum loss and administrative requests
 //	policy.go, types.go         replicated settings and predecessors; command types

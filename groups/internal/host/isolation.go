@@ -13,7 +13,7 @@ const isolationWarnDelay = 30 * time.Second
 // checkIsolation runs on each tick. It warns only once per node, because the cause affects all groups of the node.
 func (l *loop) checkIsolation(now time.Duration) {
 	s := l.State()
-	if s.Role != core.RoleUnjoined || s.BootstrapBlocked || l.svc.peers() > 0 {
+	if s.Role != core.RoleUnjoined || s.namesObstacle() || l.svc.peers() > 0 {
 		l.isolatedSince = 0
 		return
 	}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
@@ -31,15 +33,33 @@ func isTransient(x *agent.Mismatch) bool {
 func (l *loop) obstacles() []core.Obstacle {
 	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
 	pending := l.svc.node.Agent.FirstRoundPending()
-	list := append(l.svc.seedObstacles(), l.knownObstacles()...)
+	local, unknown := l.localProcesses()
+	list := slices.Concat(l.svc.seedObstacles(), l.knownObstacles(local), unknown, l.rollCallObstacles())
 	if pending != "" {
 		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Kind: bootstrap.Discovery})
 	}
 	return list
 }
 
-// knownObstacles returns the obstacles that concern this node itself or a particular peer.
-func (l *loop) knownObstacles() []core.Obstacle {
+// localProcesses returns the processes on this host that may have the group, or an obstacle if they are unknown. The catalog purges
+// a suspended process, but the registry lists it until it exits.
+func (l *loop) localProcesses() ([]core.LocalNode, []core.Obstacle) {
+	// No silent member blocks an observer or a quorum of several members, so their waits need not poll the registry.
+	if l.observes || genesis.Quorum(l.cfg.Engine.Expect) > 1 {
+		return nil, nil
+	}
+	local, err := l.localMembers(l.openedAt)
+	switch {
+	case errors.Is(err, core.ErrLocalMembersPending):
+		return nil, []core.Obstacle{{Kind: bootstrap.Discovery, Text: "discovery is waiting for the same-host registry"}}
+	case err != nil:
+		return local, []core.Obstacle{{Kind: bootstrap.SilentMember, Text: "another process on this host may have the group: " + err.Error()}}
+	}
+	return local, nil
+}
+
+// knownObstacles returns the obstacles that concern this node itself or a particular peer. local is the result of localProcesses.
+func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 	var rejected, silent []core.Obstacle
 	add := func(kind bootstrap.Kind, code status.Code, format string, args ...any) {
 		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Code: code, Kind: kind}
@@ -94,7 +114,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case l.svc.node.Agent.IsDNSError(c.Err):
 			add(bootstrap.SilentPeer, "", "%s", c.Problem())
 		default:
-			add(bootstrap.SilentPeer, "", "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
+			add(bootstrap.SilentPeer, "", "%s", silentPeerText(peer))
 		}
 	}
 	for _, p := range l.svc.peersWithUnknownGroups() {
@@ -119,18 +139,43 @@ func (l *loop) knownObstacles() []core.Obstacle {
 				kind = bootstrap.RejectedTicket
 			}
 			add(kind, reason.FromLink(r.Code), "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
+		case slices.ContainsFunc(local, func(n core.LocalNode) bool { return n.Peer == p.ID() }):
+			// The wait for this process does not end with its peer entry; see below.
 		default:
 			add(bootstrap.SilentMember, "", "member %s cannot be reached; unless it returns, its peer entry expires at %s",
 				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 			silent[len(silent)-1].Peer = p.ID()
 		}
 	})
-	all := append(rejected, slices.Compact(silent)...) // one seed name may have several silent hosts
+	for _, n := range local {
+		isRejected := func(r bond.PeerRejection) bool { return r.Peer == n.Peer && r.Permanent() }
+		if l.bonds[n.Peer] == nil && !slices.ContainsFunc(l.Rejections(), isRejected) {
+			add(bootstrap.SilentMember, "", "member %s cannot be reached, but its process %d is running on this host; resume or terminate it",
+				disc.Describe(n.Peer), n.PID)
+			silent[len(silent)-1].Peer = n.Peer
+		}
+	}
+	return abridge(append(rejected, slices.Compact(silent)...)) // one seed name may have several silent hosts
+}
+
+// abridge replaces the end of a long list of peers with one obstacle.
+func abridge(all []core.Obstacle) []core.Obstacle {
 	if len(all) <= maxListed+1 {
 		return all
 	}
 	shown, more := all[:maxListed:maxListed], all[maxListed:]
 	return append(shown, core.Obstacle{Text: fmt.Sprintf("and %d more peers", len(more)), Kind: commonKind(more)})
+}
+
+func silentPeerText(peer string) string {
+	return "bootstrap peer " + peer + " has not responded; start it, or remove it from the list"
+}
+
+// hasNeverResponded reports whether a listed peer is among the unanswered contacts.
+func hasNeverResponded(p agent.ListedPeer, unanswered []discovery.ContactStatus) bool {
+	return slices.ContainsFunc(unanswered, func(c discovery.ContactStatus) bool {
+		return c.Address == p.Name || (c.Address == "" && c.Addr.ID == p.ID)
+	})
 }
 
 // commonKind returns the kind that stands for several obstacles, of which the rejections come first.

@@ -106,18 +106,20 @@ func (g *Group) localMembers(since time.Duration) ([]core.LocalNode, error) {
 	if errors.Is(err, agent.ErrRegistryPending) {
 		return nil, core.ErrLocalMembersPending
 	}
-	rejections := g.Rejections()
 	var nodes []core.LocalNode
 	for _, n := range found {
-		// If all members have the same validators, none of them admits a peer that this node denies.
-		denied := func(r bond.PeerRejection) bool {
-			return r.Peer == n.Peer && r.Code == link.CodeGroupNotAllowed && !r.Remote
-		}
-		if g.cfg.ValidatorsMayDiffer || !slices.ContainsFunc(rejections, denied) {
+		if !g.isDenied(n.Peer) {
 			nodes = append(nodes, core.LocalNode(n))
 		}
 	}
 	return nodes, err
+}
+
+// isDenied reports whether no member admits a peer, because all have the validators with which this node denies it.
+func (g *Group) isDenied(peer id.PeerID) bool {
+	return !g.cfg.ValidatorsMayDiffer && slices.ContainsFunc(g.Rejections(), func(r bond.PeerRejection) bool {
+		return r.Peer == peer && r.Code == link.CodeGroupNotAllowed && !r.Remote
+	})
 }
 
 // discardObsolete drops the queued messages if the status, which may be nil, starts a new term. Entries and calls are

@@ -191,6 +191,9 @@ func (g *Group) awaitsUpgrade(s *State) bool {
 	if s.Err != nil || s.Role != core.RoleUnjoined || g.cfg.Predecessor.IsZero() {
 		return false
 	}
+	if s.Code == status.CodeMembersUnknown {
+		return false // more nodes with the new program would not start the group
+	}
 	old, err := g.svc.groupByID(g.cfg.Predecessor)
 	return err == nil && old.State().Online
 }

@@ -41,7 +41,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	if s.Online || s.Fenced {
 		return reason.New(s.Code, s.Reason)
 	}
-	if s.BootstrapBlocked { // The reason already names the rejected peers.
+	if s.namesObstacle() { // The reason already names the rejected peers.
 		return reason.New(s.Code, strings.Join(append([]string{s.Reason}, g.copyAdvice(s)...), "; "))
 	}
 	rejected := g.Rejections()
@@ -91,6 +91,12 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		}
 	}
 	return reason.New(rootCause(primary.Code, faults.Codes(), rejected), strings.Join(parts, "; "))
+}
+
+// namesObstacle reports whether the reason names what blocks the bootstrap. A member that only joins knows no more than that it
+// has not found the group.
+func (s *State) namesObstacle() bool {
+	return s.BootstrapBlocked && s.Code != status.CodeMembersUnknown
 }
 
 // rootCause chooses the code of a reason that has several parts. A code that only describes what the member is waiting

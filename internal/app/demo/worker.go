@@ -54,7 +54,7 @@ type worker struct {
 // RunWorker starts a node in the network, handles the requests from in, and writes reports to out. It returns when in
 // reaches EOF.
 func RunWorker(ctx context.Context, network, name string, in io.Reader, out io.Writer) error {
-	net, err := mosaik.New(ctx, network, mosaik.WithReach(mosaik.Host), mosaik.WithName(name), mosaik.WithTags(name))
+	net, err := mosaik.New(ctx, network, mosaik.WithReach(mosaik.Host), mosaik.WithMembers(1), mosaik.WithName(name), mosaik.WithTags(name))
 	if err != nil {
 		return err
 	}

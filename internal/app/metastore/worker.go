@@ -212,15 +212,20 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 		}
 	}
 	meta := w.records.Status().Group
-	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
+	opts := append(slices.Clone(s.opts.Access), collections.Voter(),
 		collections.WithGroup(grouphistory.WithMergeGuard[groups.Option](w.mayMerge), grouphistory.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
 	if first && r.State == stateActive && w.keeper.config.EpochFile != "" && !mayBeOmitted(&meta) {
 		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
 		opts = append(opts, collections.WithGroup(grouphistory.WithExistingHistory[groups.Option]()))
 	}
 	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
-	if votes && !r.Adopted && r.Applied < r.Epoch { // the quorums of the map's voters intersect, so they bootstrap only one history
+	created := votes && !r.Adopted && r.Applied < r.Epoch
+	if created { // the quorums of the map's voters intersect, so they bootstrap only one history
 		opts = append(opts, collections.WithGroup(grouphistory.WithNewHistory[groups.Option]()))
+	}
+	// That the map has a single voter does not let any other node bootstrap the collection alone.
+	if created || s.opts.Members > 0 || meta.Voters > 1 {
+		opts = append(opts, collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)))
 	}
 	staged := isStaged(w.records, w.key, r)
 	if staged {

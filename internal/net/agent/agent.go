@@ -170,6 +170,18 @@ type Seeds struct {
 	Pool   string
 	// Silent is the number of silent hosts behind all addresses of which no host has responded.
 	Silent int
+
+	// Listed holds the other hosts in the list of peers, unless Incomplete is set.
+	Listed []ListedPeer
+	// Incomplete explains why the list of peers cannot be a list of all hosts. It is empty as long as the list may have at least
+	// two hosts, including this node, and each entry may stand for one host.
+	Incomplete string
+}
+
+// ListedPeer is an entry in the list of peers.
+type ListedPeer struct {
+	Name string    // the address as it was configured, or a description of the ID
+	ID   id.PeerID // the node that responded last; zero if one of the entry's addresses has never responded
 }
 
 // Has reports whether a peer is a seed.

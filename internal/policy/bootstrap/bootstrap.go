@@ -21,6 +21,7 @@ const (
 	Discovery                  // the first round of discovery is in progress, so members may not be listed yet
 	SilentHosts                // Obstacle.Hosts seed hosts have not responded
 	SilentPool                 // the same, but one name resolves to them and to a host that has responded
+	NoList                     // the member needs a roll call but has no list of all hosts, so it only joins
 )
 
 // Rejected reports whether the obstacle needs a change of the configuration.
@@ -54,6 +55,7 @@ type Evidence struct {
 	Restored   bool // an operator has restored or recovered the member, and so has declared the earlier members lost
 	Overridden bool // an operator has allowed a bootstrap although the group may exist
 	Created    bool // a quorum of another group has just committed the creation of this group
+	RollCall   bool // the member has no number of members, so no quorum replaces the response of a peer
 	Connected  int  // the connected members that can vote in a bootstrap, including this member
 	Expected   int  // the members that a bootstrap expects
 	Quorum     int  // the votes that a bootstrap needs
@@ -100,17 +102,18 @@ func Judge(e Evidence) Verdict {
 
 // blockedBy reports whether an obstacle prevents a bootstrap. A quorum of several members can proceed without a silent peer.
 func (e *Evidence) blockedBy(o Obstacle) bool {
+	needsAll := e.Quorum == 1 || e.RollCall
 	switch {
 	case e.Alone:
 		return false
-	case o.Kind.Rejected() || o.Kind == Discovery:
+	case o.Kind.Rejected() || o.Kind == Discovery || o.Kind == NoList:
 		return true
 	case o.Kind == SilentMember:
-		return e.Quorum == 1 && !e.Restored
+		return needsAll && !e.Restored
 	case e.Created:
 		return false
 	case o.Kind == SilentPeer:
-		return e.Quorum == 1
+		return needsAll
 	default:
 		return e.outnumberedBy(o)
 	}

@@ -13,6 +13,10 @@ func TestJudge(t *testing.T) {
 	}{
 		"silent seed":               {Obstacle{}, nil, true, NoWait},
 		"silent seed, one member":   {Obstacle{}, single, true, WaitObstacles},
+		"silent seed, roll call":    {Obstacle{}, func(e *Evidence) { e.RollCall = true }, true, WaitObstacles},
+		"silent member, roll call":  {Obstacle{Kind: SilentMember}, func(e *Evidence) { e.RollCall = true }, false, WaitObstacles},
+		"no list":                   {Obstacle{Kind: NoList}, nil, true, WaitObstacles},
+		"no list, restored":         {Obstacle{Kind: NoList}, func(e *Evidence) { single(e); e.Restored = true }, true, WaitObstacles},
 		"silent member":             {Obstacle{Kind: SilentMember}, nil, false, NoWait},
 		"silent member, restored":   {Obstacle{Kind: SilentMember}, func(e *Evidence) { single(e); e.Restored = true }, false, NoWait},
 		"rejected":                  {Obstacle{Kind: RejectedPeer}, nil, false, WaitObstacles},

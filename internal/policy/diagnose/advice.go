@@ -51,8 +51,13 @@ var advice = map[status.Code]Advice{
 		Action:       "Start the missing members. The group starts when more than half of the expected members are connected, and a group in memory needs half of them at all times.",
 		Connectivity: true,
 	},
+	status.CodeMembersUnknown: {
+		Action: "If the group runs on other hosts, start them or restore the connection. To create the group, set the number of " +
+			"members with MOSAIK_MEMBERS or --members, or list all hosts, including this one, in MOSAIK_PEERS or --peer.",
+		Connectivity: true,
+	},
 	status.CodeOnlyObservers: {
-		Action: "Start a member that can vote. Observers do not bootstrap groups.",
+		Action: "Start a member that can vote. Observers do not bootstrap groups. If such a member is running, check its status.",
 	},
 	status.CodeRestoreBlocked: {
 		Action: "Follow the advice in the reason. If the backups differ, stop all hosts, including those that started empty, " +

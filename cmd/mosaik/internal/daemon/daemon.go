@@ -39,9 +39,6 @@ type Config struct {
 	Collections []Collection
 	// Access holds the ticket validators, the secrets and the group options that apply to all collections.
 	Access []collections.Option
-	// Members is the number of nodes that replicate the collections; see [collections.ExpectMembers]. Zero means
-	// unknown.
-	Members int
 	// Quota is the size limit of each collection in bytes; see [collections.Quota]. Nil leaves the stored quotas
 	// unchanged.
 	Quota *int64
@@ -207,9 +204,6 @@ func (cfg *Config) optionsFor(kind string) []collections.Option {
 	case cfg.Quota != nil && k.HasQuota():
 		opts = append(opts, collections.Quota(*cfg.Quota))
 	}
-	if cfg.Members > 0 {
-		opts = append(opts, collections.ExpectMembers(cfg.Members))
-	}
 	return opts
 }
 
@@ -246,7 +240,7 @@ func (d *daemon) openCollections() error {
 
 // openKeeper prepares the replication of the run-time collections.
 func (d *daemon) openKeeper() error {
-	store, err := metastore.Open(d.net, metastore.Options{Access: d.cfg.Access, Voter: true, Members: d.cfg.Members})
+	store, err := metastore.Open(d.net, metastore.Options{Access: d.cfg.Access, Voter: true, Members: node.Of(d.net).Members})
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 // An empty host has reached the other hosts, but does not know the collections while their backups differ.
 func TestProbeDuringBlockedRestore(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
-		d := must(s.start(s.addRestored(), Config{Members: 1, Collections: stockFlag}))(t)
+		d := must(s.start(s.addRestored(), 1, Config{Collections: stockFlag}))(t)
 		s.awaitReady(d)
 		s.addRestored()
 		s.archive.Reset()
@@ -24,7 +24,7 @@ func TestProbeDuringBlockedRestore(t *testing.T) {
 		command := s.Add()
 		s.DiscoverAll(t.Context())
 		for _, i := range []int{2, 3, 4} {
-			must(s.start(s.Node(i), Config{Members: 3, Collections: stockFlag}))(t)
+			must(s.start(s.Node(i), 3, Config{Collections: stockFlag}))(t)
 		}
 		for _, wait := range []time.Duration{10 * time.Second, time.Minute} { // before and after the timeouts of the start
 			time.Sleep(wait)

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/web"
@@ -49,7 +50,7 @@ func withLostService(t *testing.T, test func(*testing.T, *lostService)) {
 		})
 		s.Sim = testnet.Simulated(t, 0, testnet.Patience(5*time.Minute))
 		t.Cleanup(s.keepers.Wait)
-		d := must(s.start(s.Add(), Config{Members: 1, Collections: stockFlag}))(t)
+		d := must(s.start(s.Add(), 1, Config{Collections: stockFlag}))(t)
 		must(s.meta(d.net).Create(t.Context(), prices, metastore.Config{}))(t)
 		must(0, s.meta(d.net).Revoke(t.Context(), "stolen", time.Time{}))(t)
 		s.want(d, 200, "PUT maps/prices?key=k", "PUT maps/stock?key=k")
@@ -69,7 +70,8 @@ func (s *lostService) addRestored(only ...string) *mosaik.Network {
 	return s.Add(mosaik.WithStorage(store))
 }
 
-func (s *lostService) start(net *mosaik.Network, cfg Config) (*daemon, error) {
+func (s *lostService) start(net *mosaik.Network, members int, cfg Config) (*daemon, error) {
+	node.Of(net).Members = members
 	d := &daemon{net: net, cfg: cfg}
 	if err := d.open(); err != nil {
 		return nil, err
@@ -111,7 +113,7 @@ func TestRestoredBehindFirewall(t *testing.T) {
 		s.Partition([]int{1, 4}, []int{2}, []int{3, 5})
 		var daemons []*daemon
 		for i, flags := range [][]Collection{stockFlag, stockFlag, nil} {
-			daemons = append(daemons, must(s.start(nodes[i], Config{Members: 3, Collections: flags}))(t))
+			daemons = append(daemons, must(s.start(nodes[i], 3, Config{Collections: flags}))(t))
 		}
 		var checks sync.WaitGroup
 		for _, d := range daemons {
@@ -165,7 +167,7 @@ func TestRestoredBehindFirewall(t *testing.T) {
 func TestBackupOfStartingNode(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
 		net := s.addRestored()
-		time.AfterFunc(time.Second, func() { must(s.start(net, Config{Members: 1, Collections: stockFlag}))(t) })
+		time.AfterFunc(time.Second, func() { must(s.start(net, 1, Config{Collections: stockFlag}))(t) })
 		if m := must(backup.Write(t.Context(), net, io.Discard))(t); len(m.Groups) != 3 || len(m.Warnings()) > 0 {
 			t.Errorf("the backup has %d groups and the warnings %q", len(m.Groups), m.Warnings())
 		}
@@ -174,11 +176,11 @@ func TestBackupOfStartingNode(t *testing.T) {
 
 func TestRestoreWithOtherCollectionSecret(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
-		cfg := Config{Members: 1, Collections: stockFlag, Access: []collections.Option{collections.WithSecret("the secret of the staging hosts")}}
+		cfg := Config{Collections: stockFlag, Access: []collections.Option{collections.WithSecret("the secret of the staging hosts")}}
 		for i, name := range []string{metastore.MapName, "stock"} {
 			s.addRestored(name)
 			for range 2 { // A failed start must not change the outcome of the next one.
-				_, err := s.start(s.Node(i+1), cfg)
+				_, err := s.start(s.Node(i+1), 1, cfg)
 				if err == nil || !strings.Contains(err.Error(), "the restored map "+name) {
 					t.Errorf("the start with the restored %s returned %v", name, err)
 				}
@@ -194,7 +196,7 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		d := must(s.start(s.addRestored(), Config{Members: 1}))(t)
+		d := must(s.start(s.addRestored(), 1, Config{}))(t)
 		noted := func() bool { return slices.Contains(d.net.Status().NoteCodes, status.CodeRestoreUnused) }
 		s.awaitReady(d)
 		if open := d.net.Status().Groups; len(open) != 2 || !open[0].Online || noted() {
@@ -225,12 +227,12 @@ func TestEmptyHostNeedsResponses(t *testing.T) {
 		must(0, restored.Discovery().AddTags(metastore.NodeTag))(t)
 		s.DiscoverAll(t.Context())
 		s.Isolate(1)
-		d := must(s.start(empty, Config{Members: 3}))(t)
+		d := must(s.start(empty, 3, Config{}))(t)
 		time.Sleep(5 * time.Second)
 		if d.keeper.Ready() == nil || s.meta(empty).Settled() {
 			t.Error("the empty host has concluded that there are no definitions")
 		}
-		must(s.start(restored, Config{Members: 3}))(t)
+		must(s.start(restored, 3, Config{}))(t)
 		s.Heal()
 		s.awaitReady(d)
 		s.want(d, 200, "GET maps/prices?key=k")
@@ -240,10 +242,10 @@ func TestEmptyHostNeedsResponses(t *testing.T) {
 // A program bootstraps a run-time collection while the restored nodes wait for their definitions.
 func TestProgramStartsBeforeRestoredQuorum(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
-		d := must(s.start(s.addRestored(), Config{Members: 3}))(t)
+		d := must(s.start(s.addRestored(), 3, Config{}))(t)
 		early := must(collections.NewMap[string, any](s.Add(mosaik.WithName("early")), prices.Name))(t)
 		must(0, early.When().Online(t.Context()))(t)
-		must(s.start(s.addRestored(), Config{Members: 3}))(t)
+		must(s.start(s.addRestored(), 3, Config{}))(t)
 		s.DiscoverAll(t.Context())
 		s.WaitFor("the node names the program", func() bool {
 			err := d.keeper.Ready()
