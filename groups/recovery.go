@@ -87,10 +87,9 @@ func (p Plan) String() string {
 		b.WriteString("\n  if the missing voters return, the recovered history wins")
 	}
 	if len(p.Missing) > 0 && !p.Lossless {
-		b.WriteString("; by default, the commands that only they have are then applied after its own, " +
-			"and can overwrite or delete newer values, except in a collection, which drops and reports such writes" +
-			"\n  if their log is compacted, they report a conflict on disk, and lose those commands in memory; " +
-			"to avoid all that, start the old hosts with empty directories" +
+		b.WriteString("; by default, the commands that only they have are then saved and reported, " +
+			"and a collection applies those that change no newer data" +
+			"\n  if their log is compacted, they report a conflict; to avoid all that, start the old hosts with empty directories" +
 			"\n  the old history wins instead if it has a quorum now and one of its members keeps running; " +
 			"for other exceptions, see docs/internals/histories.md#merging-two-histories")
 	}
@@ -139,9 +138,8 @@ func newPlan(g *host.Group, p *core.Plan) Plan {
 // because commands that only the missing voters have are lost. An operator can run "mosaik recover" instead.
 //
 // If the missing voters return, the two histories merge, and the recovered history wins. By default, the commands that only
-// those voters have are then applied after its own, so they can overwrite or delete newer values. A collection drops and reports
-// such writes instead. If the old log is compacted, the histories are in conflict on disk, and those commands are dropped in
-// memory; see [MergeRepropose]. To avoid all that, start the old hosts with empty directories.
+// those voters have are then saved and reported, and a collection applies those that change no newer data. If the old log is
+// compacted, the histories are in conflict; see [Group.Merge]. To avoid all that, start the old hosts with empty directories.
 //
 // The old history wins instead if it had a quorum at the time of the recovery and one of its members has run since. For
 // other exceptions, see docs/internals/histories.md#merging-two-histories.

@@ -124,8 +124,8 @@ type Status struct {
 	History string
 	// Lineage lists the ancestors of the history, newest first.
 	Lineage []Ancestor
-	// Conflicts lists the short names of connected histories that merge only on request, such as another installation,
-	// or hosts that a recovery has replaced and whose data a merge would discard; see [Group.Merge].
+	// Conflicts lists the short names of connected histories that merge only on request, because both they and this history
+	// have writes; see [Group.Merge].
 	Conflicts []string
 	// Note describes other activity or problems, such as a merge in progress. It is usually empty.
 	Note string

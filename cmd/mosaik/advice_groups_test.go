@@ -25,7 +25,7 @@ func followQuorumLost(s *site) {
 	s.until("the survivor to go offline", func() bool { return !survivor.group.Status().Online })
 	s.run("return, the recovered history wins", "recover NETWORK stock")
 	s.run("are lost, unless", "recover NETWORK stock")
-	s.run("can overwrite or delete newer values", "", s.advisedRecovery(survivor.net.ID())...)
+	s.run("are then saved and reported", "", s.advisedRecovery(survivor.net.ID())...)
 	time.Sleep(10 * time.Second)
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(2, survivor, added)

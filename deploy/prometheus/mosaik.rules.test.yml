@@ -222,10 +222,9 @@ tests:
             exp_annotations:
               summary: "stock on host1: the group has histories that do not merge"
               description: >-
-                Two installations use the same network and group, and each has its own data. Give each its own network
-                name, or merge them if they belong together. After a restore, stop the old hosts instead.
-                After a recovery, follow the note in "mosaik status".
-                Manual: operate/split-brain.md, Two installations meet
+                Two histories of the group both have writes, and one may serve no calls. "mosaik status" shows the
+                command that merges them. If they are separate installations, give each its own network name.
+                Manual: operate/split-brain.md, Resolve a conflict
 
   - name: a merge drops writes, on host2 before the first scrape
     interval: 15s

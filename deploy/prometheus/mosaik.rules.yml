@@ -84,10 +84,9 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the group has histories that do not merge"
           description: >-
-            Two installations use the same network and group, and each has its own data. Give each its own network name,
-            or merge them if they belong together. After a restore, stop the old hosts instead.
-            After a recovery, follow the note in "mosaik status".
-            Manual: operate/split-brain.md, Two installations meet
+            Two histories of the group both have writes, and one may serve no calls. "mosaik status" shows the
+            command that merges them. If they are separate installations, give each its own network name.
+            Manual: operate/split-brain.md, Resolve a conflict
 
       - alert: MosaikWritesDropped
         # The metric is a gauge, so the alert also fires if the merge precedes the first scrape.
@@ -491,7 +490,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.collection }}: jobs wait over 10m, and the backlog does not shrink"
+          summary: "{{ $labels.collection }}: jobs wait over 10m in a queue that has had a worker, and the backlog does not shrink"
           description: >-
             Start workers, or raise their concurrency. `mosaik queue jobs {{ $labels.network }} NAME` shows whether jobs
             fail or hang.

@@ -79,10 +79,23 @@ func (w *storeWitness) held() uint64 {
 	return w.delivered
 }
 
-// tick announces that the store has advanced. Only commands matter, and other entries should not keep an idle group awake.
+// reportAt returns when this member must announce that its store has advanced, or zero. Only commands matter, and other entries
+// should not wake an idle group.
+func (w *storeWitness) reportAt() time.Duration {
+	advanced := w.cfg.Durable && w.inHistory() && min(w.r.uptime.lastCommand.index, w.held()) > max(w.reported, firstIndex)
+	switch {
+	case !advanced || w.replaying():
+		return 0
+	case w.reportedAt == 0:
+		return w.now
+	default:
+		return max(w.reportedAt+progressInterval, w.now)
+	}
+}
+
+// tick announces the progress if that is due.
 func (w *storeWitness) tick() {
-	advanced := w.cfg.Durable && w.inHistory() && w.r.uptime.lastCommand.index > w.reported && w.held() > w.reported
-	if advanced && !w.replaying() && (w.reportedAt == 0 || w.now-w.reportedAt >= progressInterval) {
+	if at := w.reportAt(); at != 0 && at <= w.now {
 		w.reported, w.reportedAt = w.held(), w.now
 		w.r.hellos.announce()
 	}

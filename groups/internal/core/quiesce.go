@@ -68,8 +68,10 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	if s := &q.r.snapshots; s.failing() {
 		x.wakeWithin(int((s.failedAt+snapshotFailureMemory-q.now)/q.cfg.Tick) + 1) // to withdraw the announcement
 	}
-	if at := q.r.comparer.wakeAt(); at != 0 {
-		x.wakeWithin(int((at-q.now)/q.cfg.Tick) + 1)
+	for _, at := range [...]time.Duration{q.r.comparer.wakeAt(), q.r.stores.reportAt()} {
+		if at != 0 {
+			x.wakeWithin(int((at-q.now)/q.cfg.Tick) + 1)
+		}
 	}
 	for _, row := range q.table.All() {
 		if x.IsLeader && q.r.monitor.absent(row) {

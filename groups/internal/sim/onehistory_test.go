@@ -186,8 +186,7 @@ func (f *fixture) rollBack() {
 	f.Run(time.Second)
 	image := *f.Disks[1]
 	image.ops, image.synced = slices.Clone(image.ops), len(image.ops)
-	f.Run(time.Minute)
-	f.add(f.nodes[0], time.Second)
+	f.add(f.nodes[0], time.Second) // the members have just reported the first command, so they must wake up for this one
 	f.Run(time.Minute)
 	f.Crash(f.nodes[2], false)
 	f.add(f.nodes[0], 10*time.Second)
