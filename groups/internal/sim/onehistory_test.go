@@ -180,7 +180,7 @@ func TestEmptyDisksStartNoRecovery(t *testing.T) {
 	}
 }
 
-// rollBack lets only nodes 0 and 1 store the third command, and then starts node 2, and node 1 from an image that has the first.
+// rollBack lets only nodes 0 and 1 store the third and fourth command, and then starts node 2, and node 1 from an image that has the first.
 func (f *fixture) rollBack() {
 	f.OldCopies = true
 	f.Run(time.Second)
@@ -190,7 +190,7 @@ func (f *fixture) rollBack() {
 	f.Run(time.Minute)
 	f.Crash(f.nodes[2], false)
 	f.add(f.nodes[0], 10*time.Second)
-	f.Run(time.Second)
+	f.add(f.nodes[0], time.Second) // its sync also covers the commit of the one before
 	f.Crash(f.nodes[0], false)
 	f.Crash(f.nodes[1], false)
 	f.Disks[1] = &image
@@ -209,7 +209,7 @@ func TestOldCopyLosesItsVote(t *testing.T) {
 	f.staysOffline(f.nodes[2], status.CodeQuorumLost)
 	f.Start(0, core.Normal, 3)
 	f.within(time.Minute, "the group", f.Converged)
-	if sum := f.read(f.nodes[1]); sum != "3" || !hasEvent(f.nodes[1], core.EventOldCopy) {
+	if sum := f.read(f.nodes[1]); sum != "4" || !hasEvent(f.nodes[1], core.EventOldCopy) {
 		t.Errorf("the sum is %s, and the events are %+v", sum, f.nodes[1].Events)
 	}
 }
