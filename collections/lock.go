@@ -27,13 +27,18 @@ const defaultLeaseTime = 10 * time.Second
 // protected resource, and make the resource reject tokens below the highest token it has seen (Kleppmann, "How to do
 // distributed locking", 2016).
 //
+// Beyond one host, a lock has a grace period after it may have forgotten a holder: when it is bootstrapped in memory, as after a
+// restart of all its members, and after a recovery that may have lost commands. It then grants nothing for the [LeaseTime], and
+// all calls that acquire it wait.
+//
 // Each Lock is a Raft group. For many locks, use a [KeyedLock].
 //
 // See docs/guide/locks.md for the manual.
 type Lock struct{ lockHandle }
 
 // LeaseTime sets how long a [Lock], a key of a [KeyedLock], a [Cursor] or an entry from [Map.PutEphemeral] stays held after its
-// holder's last renewal. The default is 10 s, and the minimum is 100 ms. Nodes may use different values.
+// holder's last renewal. The default is 10 s, and the minimum is 100 ms. Nodes may use different values, but the
+// members of a lock in memory should have the longest of them, because it determines the grace period; see [Lock].
 //
 // A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d, 1 s or eight round
@@ -89,8 +94,8 @@ func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 }
 
 // TryAcquire acquires the lock if it is free and no other caller is waiting for it. Otherwise it returns false. It
-// waits only for the group's response. It reports the same errors as [Lock.Acquire], and also fails if the lock stays
-// offline.
+// waits only for the group's response and for the end of a grace period (see [Lock]). It reports the same errors as
+// [Lock.Acquire], and also fails if the lock stays offline.
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 	e, err := l.acquire(ctx, "", false)
 	return e, e != nil, err

@@ -57,6 +57,8 @@ func (l *LockClient) Changes(ctx context.Context, from Version) iter.Seq2[Change
 // the lock is not available by then. The result is a detached lease (see [Lease.Detach]) that starts during the call and is
 // not renewed. [LeaseToken.FencingToken] returns its fencing token.
 //
+// Only ctx limits the wait for the end of a grace period (see [Lock]), which lasts at least as long as lease.
+//
 // If the call is repeated with the same idempotency key (see [WithIdempotencyKey]), on any node, it returns the same token
 // and restarts the lease. It fails with [ErrLost] if that lease has expired or was released in the meantime.
 func (l *LockClient) AcquireLease(ctx context.Context, lease, wait time.Duration) (LeaseToken, bool, error) {

@@ -90,7 +90,8 @@ func (cl *Client) submitAdmitted(ctx context.Context, x *exchange.Write) error {
 	}
 	cl.slots.assign(x.Commands)
 	err := cl.sendIdentified(ctx, x)
-	if retry, ok := errors.AsType[*rejectedRetry](err); ok {
+	// The recorded result of an earlier attempt could be a grant that the member withholds during the grace period.
+	if retry, ok := errors.AsType[*rejectedRetry](err); ok && !errors.Is(retry.rejection, fault.ErrGracePeriod) {
 		err = cl.resolveRejection(ctx, x, retry)
 	}
 	for i := range x.Results {

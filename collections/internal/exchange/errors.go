@@ -23,6 +23,7 @@ var wireErrors = []error{
 	fault.ErrLogFull,
 	fault.ErrAlreadyFinished,
 	groups.ErrMemoryFull,
+	fault.ErrGracePeriod,
 }
 
 // errReserved fills a position of wireErrors that must not be reused.

@@ -60,6 +60,20 @@ var ErrDroppedByMerge = fmt.Errorf("%w: a merge of two histories has dropped the
 // ErrBatchRejected makes a client send the commands of a batch separately.
 var ErrBatchRejected = errors.New("the commands must be sent separately")
 
+// ErrGracePeriod reports that a lock grants nothing yet, because it may have forgotten a holder. The caller repeats its command.
+var ErrGracePeriod = errors.New("the lock is in its grace period")
+
+// GracePeriod is an [ErrGracePeriod] with an explanation. It also matches groups.ErrOverloaded, after which a client that does not
+// know ErrGracePeriod repeats an Acquire.
+type GracePeriod string
+
+func (e GracePeriod) Error() string { return string(e) }
+
+// Is reports whether the error matches target.
+func (GracePeriod) Is(target error) bool {
+	return target == ErrGracePeriod || errors.Is(groups.ErrOverloaded, target)
+}
+
 // ErrStopped ends a stream whose consumer has stopped.
 var ErrStopped = errors.New("the consumer has stopped")
 

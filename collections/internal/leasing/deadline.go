@@ -28,7 +28,9 @@ func Deadline(sentAt, ttl time.Duration) time.Duration {
 // whole lease time in that case, the initial lease is short, and the holder soon renews it for the full time. A lease
 // that is released before that renewal costs no extra command.
 const (
-	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
+	// initialLeaseDivisor makes the initial lease at least a quarter of the lease time.
+	initialLeaseDivisor = 4
+	// minInitialLease is the lower bound of the initial lease.
 	minInitialLease = time.Second
 	// firstRenewalDelay is the maximum time between the grant and the first renewal.
 	firstRenewalDelay = 100 * time.Millisecond
@@ -36,5 +38,8 @@ const (
 
 // Initial returns the duration of the initial lease of a lock. It never exceeds the lease time.
 func Initial(ttl time.Duration, delay grouphealth.Delay) time.Duration {
-	return min(ttl, max(ttl/4, minInitialLease, timeouts.InitialLease.ForDisk(delay.RoundTrip, delay.Sync)))
+	return min(ttl, max(ttl/initialLeaseDivisor, minInitialLease, timeouts.InitialLease.ForDisk(delay.RoundTrip, delay.Sync)))
 }
+
+// MaxLeaseTime returns the longest lease time for which [Initial] can return the given duration.
+func MaxLeaseTime(initial time.Duration) time.Duration { return initial * initialLeaseDivisor }

@@ -124,7 +124,11 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		switch res, err := w.attempt(ctx, &cmd); {
 		case err != nil:
 			responseLost = responseLost || errors.Is(err, groups.ErrOutcomeUnknown)
-			if shouldRetry(err) {
+			if errors.Is(err, fault.ErrGracePeriod) {
+				if err = l.awaitGrace(ctx, err); err == nil {
+					continue
+				}
+			} else if shouldRetry(err) {
 				continue
 			}
 			if queued || responseLost {

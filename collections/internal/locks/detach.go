@@ -204,6 +204,11 @@ func (l *lock) awaitGrant(ctx, waiting context.Context, w *waiter, cmd *replica.
 	for {
 		res, err := w.attempt(ctx, cmd)
 		switch {
+		case errors.Is(err, fault.ErrGracePeriod):
+			if err := l.awaitGrace(ctx, err); err != nil {
+				return res, err
+			}
+			continue
 		case err != nil:
 			return res, err
 		case res.Problem == replica.UnknownTypes:

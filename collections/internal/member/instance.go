@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -29,6 +30,12 @@ type instance struct {
 	observer atomic.Bool
 	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
+	// hasGrace is set for a lock beyond one host; see gracePeriod.
+	hasGrace bool
+	// grace is the period of the local replica's history. It is nil while that is unknown, and unless hasGrace is set.
+	grace atomic.Pointer[gracePeriod]
+	// leaseTime is the longest LeaseTime with which a handle was opened, in nanoseconds. Writes require mu.
+	leaseTime atomic.Int64
 
 	metrics  instanceMetrics
 	usage    usage
@@ -83,7 +90,7 @@ func typesOrNil(p *[]*indexedTypes) []*indexedTypes {
 // addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
 // value and one index, unless only some of them decode each read. addHandle fails if another handle on this node has
 // incompatible types.
-func (i *instance) addHandle(handle *member, t *coding.Types, budget *memory.Budget) (*indexedTypes, error) {
+func (i *instance) addHandle(handle *member, t *coding.Types, lease time.Duration, budget *memory.Budget) (*indexedTypes, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	all := typesOrNil(i.handleTypes.Load())
@@ -107,6 +114,7 @@ func (i *instance) addHandle(handle *member, t *coding.Types, budget *memory.Bud
 		i.openCaches(budget)
 	}
 	i.open[handle] = struct{}{}
+	i.leaseTime.Store(max(i.leaseTime.Load(), int64(lease)))
 	use.handles++
 	if use.handles == 1 {
 		all = append(slices.Clip(all), use)

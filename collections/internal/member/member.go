@@ -70,6 +70,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	}
 	own.observer.Store(!votes)
 	own.neverVotes = votes && groups.PreferenceOf(o.Groups...) == groups.Observer
+	own.hasGrace = k.IsLock() && node.Of(net).SpansHosts
 	own.memory.log, own.memory.budget = logger, node.Of(net).Memory
 	own.skippedJobs.Logger = t.Skipped.Logger
 	if k == engine.KindLog {
@@ -84,7 +85,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	c.inspect(func(m *stateMachine) {
 		c.instance, coll.Local = m.instance, &m.instance.Local // all handles share the instance of the first handle
 		t.AdoptSchema(m.data.Schema())
-		if c.indexed, err = c.instance.addHandle(c, t, node.Of(net).Memory); err == nil {
+		if c.indexed, err = c.instance.addHandle(c, t, o.Lease, node.Of(net).Memory); err == nil {
 			c.Types = c.indexed.Types
 			c.Types.AdoptSchema(m.data.Schema())
 		}

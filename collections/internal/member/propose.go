@@ -55,7 +55,11 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 		return res, err
 	}
 	defer c.instance.usage.release(reserved)
-	res, err = c.sendProposal(ctx, p)
+	if c.instance.hasGrace {
+		res, err = c.proposeAfterGrace(ctx, p)
+	} else {
+		res, err = c.sendProposal(ctx, p)
+	}
 	c.recordLockRejection(p.batch, res.Values)
 	if !fault.IsFull(err) {
 		return res, err

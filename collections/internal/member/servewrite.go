@@ -94,6 +94,12 @@ func serveRecorded(ctx context.Context, m *member, x *exchange.ReadRecorded) err
 			x.Result = &exchange.Reply{Result: first, Type: sm.data.Schema().Type(first.Value.Type)}
 		}
 	}), consistencyOf(x.Stale))
+	if x.Result != nil && x.Result.Token != 0 { // see withholdGrant
+		if err := m.graceError(0); err != nil {
+			x.Result = nil
+			return err
+		}
+	}
 	if x.Result != nil {
 		return fault.DeduplicationError(&x.Result.Result)
 	}

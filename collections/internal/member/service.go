@@ -139,6 +139,9 @@ func (s *nodeService) Describe(n *status.Node) {
 		if note := i.overloadNote(); note != "" {
 			reason.AddGroupNote(&n.Groups[g], status.CodeOverloaded, note)
 		}
+		if note := i.graceNote(); note != "" && n.Groups[g].Online {
+			reason.AddGroupNote(&n.Groups[g], status.CodeLockGracePeriod, note)
+		}
 		n.Groups[g].Collection = c
 	}
 }

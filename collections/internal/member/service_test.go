@@ -29,7 +29,7 @@ func TestOpenDuringLastClose(t *testing.T) {
 	}
 	open := func() *member {
 		c := &member{replicaView: replicaView{Collection: new(engine.Collection)}}
-		if c.indexed, err = i.addHandle(c, types, nil); err != nil {
+		if c.indexed, err = i.addHandle(c, types, 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		s.register(i, group)

@@ -28,6 +28,10 @@ type stateMachine struct {
 
 	effects effectLog
 
+	// grace is nil unless instance.hasGrace is set and the history is known. lease is tracked only then.
+	grace *gracePeriod
+	lease leaseInUse
+
 	// obsolete counts the bytes that commands have replaced or removed, under a memory limit.
 	obsolete atomic.Int64
 
@@ -96,6 +100,9 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)
 	m.effects.add(at.Version, c.Effect(&res, m.kind.IsLock()))
+	if m.grace != nil {
+		m.trackGrace(c)
+	}
 	if c.Turn != 0 {
 		m.instance.silences.reset(c.Turn|1, 0) // see replica.Command.Heartbeat
 	}
@@ -120,6 +127,9 @@ func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	}
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
+	if m.instance.hasGrace {
+		m.continueGrace(history, from)
+	}
 	m.instance.parked.follow(m)
 	m.instance.scans.interruptOthers(m)
 	if x := m.instance.watches.Load(); x != nil {

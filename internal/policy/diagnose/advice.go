@@ -187,6 +187,9 @@ var advice = map[status.Code]Advice{
 	status.CodeOverloaded: {
 		Action: "Reduce the rate of calls, or spread them over more groups or lock keys.",
 	},
+	status.CodeLockGracePeriod: {
+		Action: "Wait for the time that the note gives. Keep the lock on disk to avoid this wait after a restart.",
+	},
 	status.CodeMembersOutdated: {
 		Action: "Restart the nodes that the reason names with the new program.",
 	},
@@ -500,6 +503,7 @@ var notes = map[status.Code]Note{
 	status.CodeMembersOutdated:      {"outdated", Info, "{group} is waiting for nodes to be upgraded"},
 	status.CodeStateMachineSlow:     {"machine-slow", Warn, "the state machine of {group} is slow on {who}"},
 	status.CodeOverloaded:           {OtherKind, Warn, "{who} rejects calls because of overload"},
+	status.CodeLockGracePeriod:      {OtherKind, Info, "{group} is waiting for earlier leases to expire"},
 	status.CodeMemberLagging:        {"member-behind", Warn, "{who} is behind in {group}"},
 	status.CodeVotePending:          {OtherKind, Info, "{who} is waiting for a vote in {group}"},
 	status.CodeDiskSlow:             {"disk-slow", Warn, "the disk of {who} is slow"},

@@ -27,6 +27,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
@@ -186,6 +188,8 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 		return lease, nil
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
 		return nil, &cli.ExitError{Code: ExitLockFailed, Err: err}
+	case reason.CodeOf(err, status.CodeUnknown) == status.CodeLockGracePeriod:
+		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: err}
 	}
 	if holder, held := lock.holder(ctx); held {
 		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: fmt.Errorf("the lock was not free: held by %s", holder)}

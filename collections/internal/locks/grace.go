@@ -1,0 +1,40 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// graceRetryDelay is the time between the attempts of a call during the grace period. It is shorter than the time after which a
+// silent waiter loses its place, so that queued callers keep their order when the period ends.
+const graceRetryDelay = 100 * time.Millisecond
+
+// awaitGrace waits until a call may repeat an attempt that has failed with fault.ErrGracePeriod. If the call must end instead, it
+// returns the call's error, which has the code status.CodeLockGracePeriod.
+//
+// The caller waits here and not in the member, so that a client knows the outcome and the cause when its context is done.
+func (l *lock) awaitGrace(ctx context.Context, rejection error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.acquireCtx, func() { cancel(groups.ErrClosed) })()
+	delay := graceRetryDelay
+	// An attempt that is in flight at the deadline would have an unknown outcome.
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay+l.Timeout(graceRetryDelay) {
+		delay = time.Until(deadline) + time.Second // ctx ends the sleep
+	}
+	if l.Backend.Sleep(ctx, delay) {
+		return nil
+	}
+	cause := cmp.Or(context.Cause(ctx), groups.ErrClosed)
+	if errors.Is(rejection, groups.ErrOutcomeUnknown) { // an earlier attempt had no response
+		return fmt.Errorf("%w: %w", rejection, cause)
+	}
+	return l.waitError(fmt.Errorf("%w: %w", reason.NewError(status.CodeLockGracePeriod, rejection.Error()), cause))
+}
