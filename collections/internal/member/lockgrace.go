@@ -185,7 +185,7 @@ func (c *replicaView) graceNote(lease time.Duration) string {
 	if start != 0 {
 		left -= time.Duration(c.Now() - start)
 	}
-	if left <= 0 || !g.forked && c.votersOnDisk() {
+	if left <= 0 || (!g.forked && c.votersOnDisk()) {
 		return ""
 	}
 	cause := "it is new or all its members have restarted, and it is in memory"
