@@ -61,8 +61,11 @@ func (mg *merger) isUnused() bool { return !mg.hasAppliedWrites() && mg.hasAppli
 // zero if this member cannot tell yet.
 func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
 	theirs, seed := helloAncestry(h), wire.SeedOf(mg.ancestry.Parents)
+	// A second restore of one backup undoes the writes since the first, so it counts like another backup.
+	c := mg.r.conflicts
+	restoredAgain := c.separatedByRestore(c.ownOrigin(), c.originOf(h)) && !mg.related(h, mg.historyID, mg.ancestry.Parents)
 	// A history in memory that still waits for members has only what its program provides at each start.
-	ownSeed := !seed.IsZero() && seed != wire.SeedOf(h.Parents) && (mg.table.Durable() || !mg.awaitingMembers())
+	ownSeed := !seed.IsZero() && (seed != wire.SeedOf(h.Parents) || restoredAgain) && (mg.table.Durable() || !mg.awaitingMembers())
 	// A fork may have inherited uncommitted entries that this history has replaced, so that equal numbers of commands prove nothing.
 	base := genesis.BranchOf(theirs, &mg.ancestry).Base
 	replaced := !mg.r.uptime.commandsInherited(&base, wire.CommonPrefix(&mg.ancestry, theirs))
