@@ -79,12 +79,13 @@ func (mg *merger) leaveRemoved() {
 // saveCopy asks the driver for the copy that an event describes.
 func (mg *merger) saveCopy(e Event) {
 	if !mg.cfg.Snapshots && !e.Temporary {
-		calls, err := mg.callsAfter(mg.commonIndex)
+		calls, err := mg.callsAfter(0) // commonIndex is unknown or outdated if this member has missed the Dissolve entry
 		if err != nil {
 			mg.abort(err)
 			return
 		}
-		e.Items = mg.itemsOf(calls)
+		shared := mg.findShared(e.Into).Shared
+		e.Items = mg.itemsOf(slices.DeleteFunc(calls, func(c loggedCall) bool { return c.index <= shared }))
 	}
 	e.Kind, mg.dissolution.saving = EventSaveCopy, true
 	mg.out.Events = append(mg.out.Events, e)

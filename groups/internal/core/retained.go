@@ -102,8 +102,9 @@ func (j *joiner) whyRetainedBlocks() string {
 	if len(others) == 0 || len(j.bondedIf(joinable)) > 0 {
 		return ""
 	}
+	// A history that has a quorum during a recovery takes that recovery for a mistake, and wins the merge.
 	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, with writes that the history on %s lacks; "+
 		`stop this node, and then save the copy with "mosaik store backup" and discard it with "mosaik store delete", `+
-		`or continue it with "mosaik store recover"`,
+		`or stop the nodes of that history too, and continue the copy with "mosaik store recover"`,
 		j.retained.ancestry.HistoryID[:5], listPeers(others, j.cfg.PeerName))
 }

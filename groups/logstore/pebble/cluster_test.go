@@ -55,6 +55,21 @@ type cluster struct {
 
 func newCluster(t *testing.T, n int, opts ...groups.Option) *cluster {
 	t.Helper()
+	cl := newSeparateNodes(t, n, opts...)
+	for i := range n {
+		for j := range i {
+			cl.connect(i, j)
+		}
+	}
+	for i := range n {
+		cl.join(i)
+	}
+	return cl
+}
+
+// newSeparateNodes returns a cluster whose nodes have neither connected nor joined the group.
+func newSeparateNodes(t *testing.T, n int, opts ...groups.Option) *cluster {
+	t.Helper()
 	cl := &cluster{t: t, net: vtime.Net(t, 0), key: groups.RandomKey()}
 	// On a busy host, calls are slow, and nodes could discover each other so late that they bootstrap separate
 	// histories.
@@ -72,14 +87,6 @@ func newCluster(t *testing.T, n int, opts ...groups.Option) *cluster {
 			cl.net.Close(i)
 		}
 	})
-	for i := range n {
-		for j := range i {
-			cl.connect(i, j)
-		}
-	}
-	for i := range n {
-		cl.join(i)
-	}
 	return cl
 }
 
