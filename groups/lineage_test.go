@@ -18,7 +18,7 @@ func TestMergeIsReported(t *testing.T) {
 		var logs [2]logBuffer
 		var gs []*counterGroup
 		for i := range logs {
-			gs = append(gs, join(t, net.Add(mosaik.WithLogger(logs[i].logger())), key))
+			gs = append(gs, join(t, net.Add(mosaik.WithLogger(logs[i].logger())), key, groups.MergeRepropose()))
 			within(t, time.Minute, "online", gs[i].When().Online)
 			for k := range 2 - i {
 				execute(t, gs[i], int64(10*i+k+1))

@@ -41,7 +41,7 @@ func snapSplitBrain(t *testing.T, commands [2]int, compacted [2]bool, faults *sn
 // The test runs on sockets, so that every tier covers a merge and a snapshot transfer on the real transport.
 func TestCompactedHistoryWinsMerge(t *testing.T) {
 	t.Parallel()
-	net, gs, sums := snapSplitBrain(t, [2]int{20, 30}, [2]bool{true, false}, new(snapFaults))
+	net, gs, sums := snapSplitBrain(t, [2]int{20, 30}, [2]bool{true, false}, new(snapFaults), groups.MergeRepropose())
 	stays := gs[0].Status().History
 	connectAll(t, net)
 	waitForCommonLeader(t, gs, longTimeout)
@@ -118,7 +118,7 @@ func TestMergeOfCompactedLogsWhenSnapshotFails(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		faults := new(snapFaults)
-		net, gs, _ := snapSplitBrain(t, [2]int{30, 20}, [2]bool{true, true}, faults)
+		net, gs, _ := snapSplitBrain(t, [2]int{30, 20}, [2]bool{true, true}, faults, groups.MergeRepropose())
 		faults.failSnapshot.Store(true)
 		connectAll(t, net)
 		eventually(t, "divergence", func() bool { return len(gs[1].Divergences()) == 1 })

@@ -97,13 +97,13 @@ func TestMergeOfEmptyHistories(t *testing.T) {
 	})
 }
 
-// Of three histories that were bootstrapped separately, the longest wins the merge, and no command is lost.
+// With MergeRepropose, the longest of three histories that were bootstrapped separately wins the merge, and no command is lost.
 //
 // spec: groups/leader/rivals_with_different_log_pos
 func TestLongestHistoryWinsMerge(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		net, gs := splitBrain(t, []int{3, 1, 0})
+		net, gs := splitBrain(t, []int{3, 1, 0}, groups.MergeRepropose())
 		events := gs[0].Events(t.Context())
 		reverted := make(chan error, 1)
 		watch := gs[1].When().Committed()
@@ -152,7 +152,7 @@ func TestMergeUnderLoad(t *testing.T) {
 		key := groups.RandomKey()
 		var gs []*groups.Group[step, struct{}, uint64]
 		for i := range nodes {
-			g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus)
+			g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus, groups.MergeRepropose())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -299,7 +299,7 @@ func TestMergeOfFiveHistories(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
 		net.Partition([]int{0}, []int{1}, []int{2}, []int{3}, []int{4})
-		gs := joinWithoutWaiting(t, net)
+		gs := joinWithoutWaiting(t, net, groups.MergeRepropose())
 		want := int64(0)
 		for i, g := range gs {
 			within(t, 5*time.Minute, "bootstrap", g.When().IsLeader)
@@ -343,7 +343,7 @@ func TestMergeGuard(t *testing.T) {
 				net, key := testnet.Simulated(t, 2), groups.RandomKey()
 				net.Isolate(0)
 				var allowed atomic.Bool
-				opts := make([][]groups.Option, 2)
+				opts := [][]groups.Option{{groups.MergeRepropose()}, {groups.MergeRepropose()}}
 				opts[guarded] = append(opts[guarded], grouphistory.WithMergeGuard[groups.Option](allowed.Load))
 				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
 				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {

@@ -32,7 +32,7 @@ func testThirdHistory(t *testing.T, after time.Duration) {
 	key := groups.RandomKey()
 	var gs []*groups.Group[step, struct{}, uint64]
 	for i, node := range net.Nodes() {
-		g, err := groups.Join(node, key, newLedger, fastConsensus)
+		g, err := groups.Join(node, key, newLedger, fastConsensus, groups.MergeRepropose())
 		if err != nil {
 			t.Fatal(err)
 		}

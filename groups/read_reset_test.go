@@ -17,7 +17,7 @@ import (
 // defects: 10
 func TestStrongReadsDuringMerge(t *testing.T) {
 	t.Parallel()
-	net, gs := splitBrain(t, []int{6, 2, 2}, shortBootstrap)
+	net, gs := splitBrain(t, []int{6, 2, 2}, shortBootstrap, groups.MergeRepropose())
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var reads, empty atomic.Int64

@@ -180,7 +180,7 @@ func TestRejectedTicketWithBootstrapAlone(t *testing.T) {
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
 		var gs []*counterGroup
 		for _, node := range net.Nodes() {
-			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.BootstrapAlone()))
+			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.BootstrapAlone(), groups.MergeRepropose()))
 		}
 		rejected := func(text string) bool {
 			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "has no ticket of class")

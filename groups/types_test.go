@@ -254,9 +254,9 @@ func TestCommandBeforeTheGroupIsKnown(t *testing.T) {
 // command is lost.
 func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		key := groups.RandomKey()
+		key, merge := groups.RandomKey(), groups.MergeRepropose()
 		net.Isolate(2)
-		gs := []versionedMember{joinOld(t, net.Node(0), key), joinOld(t, net.Node(1), key), joinNew(t, net.Node(2), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key, merge), joinOld(t, net.Node(1), key, merge), joinNew(t, net.Node(2), key, merge)}
 		for i := range 5 {
 			mustPay(t, gs[i%2], i, "")
 		}
@@ -270,7 +270,7 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 		net.Isolate(2) // keeps the first restarted member from joining the other history
 		for i := range 2 {
 			gs[i].Close()
-			gs[i] = joinNew(t, net.Node(i), key)
+			gs[i] = joinNew(t, net.Node(i), key, merge)
 			gs[i].online(t)
 		}
 		net.Heal()
@@ -347,9 +347,9 @@ func TestDownMemberBlocksNewCommands(t *testing.T) {
 // A history with old programs does not merge into a history that they cannot read, because its members would fail.
 func TestMergeWaitsForUpgrade(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-		key := groups.RandomKey()
+		key, merge := groups.RandomKey(), groups.MergeRepropose()
 		net.Isolate(1)
-		gs := []versionedMember{joinOld(t, net.Node(0), key), joinNew(t, net.Node(1), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key, merge), joinNew(t, net.Node(1), key, merge)}
 		mustPay(t, gs[0], 1, "")
 		for i := range 5 { // the longer history wins
 			mustPay(t, gs[1], i, "lunch")

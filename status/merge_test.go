@@ -145,7 +145,7 @@ func TestMergeGroups(t *testing.T) {
 		},
 		"two histories": {
 			[]Node{report(b, Group{Role: "leader", Online: true, Leader: b, History: "h2", Term: 1, Applied: 1}, b), report(a, onlineGroup("leader", a, 10), a)},
-			[]bool{true, true}, []string{"alpha leader 0"}, []string{"the group has 2 histories, which merge when their members connect; this one is h1"},
+			[]bool{true, true}, []string{"alpha leader 0"}, []string{"the group has 2 histories, whose members have not met or are merging; this one is h1"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

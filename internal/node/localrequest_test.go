@@ -17,7 +17,7 @@ import (
 // fakeGroups is a service that supports merges.
 type fakeGroups struct{ *service }
 
-func (fakeGroups) Merge(context.Context, id.ID, string) error { return nil }
+func (fakeGroups) Merge(context.Context, id.ID, string, string) error { return nil }
 
 // openWithFakeGroups returns a node that runs fakeGroups, and another node that knows its address.
 func openWithFakeGroups(t *testing.T) (n, other *node.Node) {

@@ -101,7 +101,8 @@ func TestSaveCopyResponds(t *testing.T) {
 						return c.err
 					},
 				})
-				g.saveCopy(core.Event{From: core.HistoryID{c.history}, Temporary: c.temporary, Dropped: wire.Drops{Writes: 3, Bound: wire.Exact}})
+				g.saveCopy(core.Event{From: core.HistoryID{c.history}, Into: core.HistoryID{10}, Temporary: c.temporary,
+					Dropped: wire.Drops{Writes: 3, Bound: wire.Exact}})
 				synctest.Wait()
 				if !slices.Equal(responses, c.want) {
 					t.Errorf("the engine has received %q, want %q", responses, c.want)

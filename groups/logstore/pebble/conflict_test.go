@@ -43,13 +43,13 @@ func conflictsMetric(t *testing.T, reg *prometheus.Registry) float64 {
 	return -1
 }
 
-// Two installations that meet keep their own data and report the conflict, until an operator merges them.
+// Two installations that meet keep their own data and report the conflict, until an operator merges them, even with a merge policy.
 func TestInstallationsStayApart(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs four nodes on disk")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		cl := &cluster{t: t, net: vtime.Net(t, 0), key: groups.RandomKey(), groups: make([]*journalGroup, 4)}
-		cl.opts = []groups.Option{fastBootstrap, groups.ExpectMembers(2)}
+		cl.opts = []groups.Option{fastBootstrap, groups.ExpectMembers(2), groups.MergeRepropose()}
 		reg, logged := prometheus.NewRegistry(), new(conflictLines)
 		for i := range 4 {
 			s := open(t, t.TempDir())

@@ -115,6 +115,9 @@ func (s *mapService) wantValue(want int, hosts ...int) {
 	}
 }
 
+// history returns the history of the first map on a host.
+func (s *mapService) history(host int) string { return s.maps[host][0].Status().Group.History }
+
 // wantReport checks that all maps of a host report the texts, after enough virtual time for a bootstrap or a merge.
 func (s *mapService) wantReport(host int, texts ...string) {
 	s.Helper()
@@ -140,8 +143,11 @@ func TestOldSingleHostReturns(t *testing.T) {
 		s.restart(1) // the protection does not depend on the backup in the store
 		s.restart(0)
 		s.wantReport(1, "history conflict", "host0", "this history was restored")
-		s.wantReport(0, "history conflict", "host1", "stop this host")
-		s.wantValue(2, 0)
+		s.wantReport(0, "history conflict", "host1", "was restored from a backup", "--keep "+s.history(1)+" --yes")
+		old := s.maps[0][0]
+		if value, _ := old.Get(0); value != 2 || old.Status().Online {
+			s.Errorf("the old host has the value %d, and should be offline with 2: %v", value, old.Status())
+		}
 		s.stop(0)
 		s.start("")
 		s.wantValue(3, 1, 2)
@@ -175,10 +181,12 @@ func TestOldHostReturns(t *testing.T) {
 		s.start(dir, dir)
 		s.put(3, 3)
 		s.restart(0)
-		s.wantReport(0, "history conflict", "stop this host")
-		s.stop(0)
+		s.wantReport(0, "history conflict", "was restored from a backup", "--keep "+s.history(3)+" --yes")
 		s.start("")
 		s.wantValue(3, 3, 4, 5)
+		// The old host has no quorum, and the advice works nevertheless.
+		s.online(func(ctx context.Context) error { return s.maps[0][0].Merge(ctx, s.history(3)) })
+		s.wantValue(3, 0, 3)
 	})
 }
 

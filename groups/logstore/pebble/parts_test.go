@@ -297,9 +297,10 @@ func TestDivergenceWithParts(t *testing.T) {
 			cl.stores = append(cl.stores, nil)
 		}
 		sim.Cut(0, 1)
+		opts := append(cl.opts, groups.BootstrapAlone(), groups.MergeRepropose())
 		var written [2][]byte
 		for i := range written {
-			cl.groups = append(cl.groups, joinArchive(t, cl.net.Node(i), cl.key, cl.newArchive, append(cl.opts, groups.BootstrapAlone())...))
+			cl.groups = append(cl.groups, joinArchive(t, cl.net.Node(i), cl.key, cl.newArchive, opts...))
 			cl.written = nil
 			cl.write(i, 12-2*i)
 			cl.waitCompacted(i)

@@ -41,7 +41,7 @@ func (cl *cluster) checkMerged(want []string) {
 }
 
 // An operator recovers a store by mistake, although the other members are healthy and form a quorum. Whether they are
-// stopped or running, no command that either side has acknowledged is lost.
+// stopped or running, MergeRepropose loses no command that either side has acknowledged.
 func TestRecoverStoreByMistake(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	t.Parallel()
@@ -49,7 +49,7 @@ func TestRecoverStoreByMistake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			vtime.Run(t, func(t *testing.T) {
-				cl := newCluster(t, 3)
+				cl := newCluster(t, 3, groups.MergeRepropose())
 				cl.waitOnline(0, 1, 2)
 				cl.waitVoters(0, 3)
 				want := []string{"from all three nodes"}
@@ -94,7 +94,7 @@ func TestOtherSurvivorFollowsRecoveredStore(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		cl := newCluster(t, 5)
+		cl := newCluster(t, 5, groups.MergeRepropose())
 		cl.waitOnline(0, 1, 2, 3, 4)
 		cl.waitVoters(0, 5)
 		want := []string{"one", "two"}

@@ -36,7 +36,7 @@ func inspectOnlyGroup(t *testing.T, s logstore.Store) groups.StoredGroup {
 func TestRecoverStore(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		cl := newCluster(t, 3)
+		cl := newCluster(t, 3, groups.MergeRepropose())
 		cl.waitOnline(0, 1, 2)
 		cl.waitVoters(0, 3)
 		var want []string
