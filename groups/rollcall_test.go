@@ -98,6 +98,11 @@ func TestMemberWithoutNumberOrListOnlyJoins(t *testing.T) {
 					l.t.Errorf("the error does not name both remedies: %v", err)
 				}
 				l.wantWaiting(g, status.CodeMembersUnknown, why)
+				observer := l.join(l.Node(2), groups.WithPreference(groups.Observer))
+				l.DiscoverAll(l.t.Context())
+				time.Sleep(time.Second)
+				l.wantWaiting(observer, status.CodeMembersUnknown, "only join: node-0", "MOSAIK_MEMBERS")
+				observer.Close()
 				within(l.t, 4*time.Second, "BootstrapAlone", join(l.t, net, groups.RandomKey(), groups.BootstrapAlone()).When().Online)
 				within(l.t, 4*time.Second, "ExpectMembers", join(l.t, net, groups.RandomKey(), groups.ExpectMembers(1)).When().Online)
 

@@ -35,9 +35,9 @@ const (
 	CodeBootstrapping Code = "bootstrapping"
 	// CodeTooFewMembers means that a new group, or a group in memory, is waiting for enough of its expected members.
 	CodeTooFewMembers Code = "too-few-members"
-	// CodeMembersUnknown means that the member has not found the group, and has neither a number of members nor a list of all hosts with which to bootstrap it.
+	// CodeMembersUnknown means that no reachable node has the group, and that a bootstrap needs a number of members or a list of all hosts.
 	CodeMembersUnknown Code = "members-unknown"
-	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers or only join.
+	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers.
 	CodeOnlyObservers Code = "only-observers"
 	// CodeBootstrapBlocked means that the member does not bootstrap the group, because it may exist on an unreachable peer.
 	CodeBootstrapBlocked Code = "bootstrap-blocked"

@@ -126,6 +126,9 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen || h.dissolution != nil, Gone: h.endedHistories,
 		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall, Zone: h.cfg.Zone, Backup: h.r.joiner.ownBackup(),
 	}
+	if h.r.joiner.onlyJoins() {
+		m.Expect = 0
+	}
 	if m.Backup != nil {
 		m.Condition |= wire.HasBackup
 	}

@@ -39,6 +39,11 @@ func (j *joiner) onlyJoins() bool {
 	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.NoList })
 }
 
+// peersThatOnlyJoin returns the bonded peers that would vote in a bootstrap if they had a number of members or a list of all hosts.
+func (j *joiner) peersThatOnlyJoin() []id.PeerID {
+	return j.bondedIf(func(p *peer) bool { return p.unjoined() && p.hello.Expect == 0 })
+}
+
 // statedPreference returns the preference for the hello. A member that only joins poses as an observer until it has joined, so
 // that its peers do not count on its vote in a bootstrap.
 func (j *joiner) statedPreference() Preference {

@@ -27,10 +27,6 @@ const (
 	rollCallTTL = 3 * time.Second
 )
 
-// noListAdvice names the two ways to let a member bootstrap a group.
-const noListAdvice = "to create the group, set the number of members with MOSAIK_MEMBERS, --members or ExpectMembers, " +
-	"or list all hosts as peers, including this one"
-
 // rollCall holds the latest responses of the listed peers. All groups of a node share it.
 type rollCall struct {
 	mu       sync.Mutex
@@ -98,7 +94,7 @@ func (l *loop) rollCallObstacles() (list []core.Obstacle) {
 	}
 	seeds := l.svc.seeds()
 	if seeds.Incomplete != "" {
-		text := "this member only joins, because it has no number of members and " + seeds.Incomplete + "; " + noListAdvice
+		text := "this member only joins, because it has no number of members and " + seeds.Incomplete + "; " + bootstrap.NoListAdvice
 		return []core.Obstacle{{Kind: bootstrap.NoList, Code: status.CodeMembersUnknown, Text: text}}
 	}
 	add := func(kind bootstrap.Kind, text string) { list = append(list, core.Obstacle{Kind: kind, Text: text}) }

@@ -117,7 +117,7 @@ type Hello struct {
 	Nonce      uint64    // identifies the incarnation of the sender's engine
 	Member     uint64    // the sender's member ID, or the ID with which it wants to join
 	Preference uint8
-	Expect     int           // number of members that the sender expects for a bootstrap
+	Expect     int           // number of members that the sender expects for a bootstrap; zero if it only joins
 	Heartbeat  time.Duration // heartbeat interval that the sender uses as leader
 	Leaving    bool          // the sender is about to leave permanently
 	Joining    bool          // the sender has not yet reached the log entry that adds it

@@ -24,6 +24,10 @@ const (
 	NoList                     // the member needs a roll call but has no list of all hosts, so it only joins
 )
 
+// NoListAdvice names the two remedies for [NoList].
+const NoListAdvice = "to create the group, set the number of members with MOSAIK_MEMBERS, --members or ExpectMembers, " +
+	"or list all hosts as peers, including the member's own"
+
 // Rejected reports whether the obstacle needs a change of the configuration.
 func (k Kind) Rejected() bool { return k == RejectedPeer || k == RejectedMember || k == RejectedTicket }
 

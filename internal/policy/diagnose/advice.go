@@ -53,11 +53,11 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeMembersUnknown: {
 		Action: "If the group runs on other hosts, start them or restore the connection. To create the group, set the number of " +
-			"members with MOSAIK_MEMBERS or --members, or list all hosts, including this one, in MOSAIK_PEERS or --peer.",
+			"members with MOSAIK_MEMBERS or --members, or give each host the list of all hosts in MOSAIK_PEERS or --peer.",
 		Connectivity: true,
 	},
 	status.CodeOnlyObservers: {
-		Action: "Start a member that can vote. Observers do not bootstrap groups. If such a member is running, check its status.",
+		Action: "Start a member that can vote. Observers do not bootstrap groups.",
 	},
 	status.CodeRestoreBlocked: {
 		Action: "Follow the advice in the reason. If the backups differ, stop all hosts, including those that started empty, " +

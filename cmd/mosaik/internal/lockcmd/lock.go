@@ -65,6 +65,9 @@ the order of their requests. Put -- before a command that has flags:
 
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
+Beyond one host, the command creates a lock only if $MOSAIK_MEMBERS is set, or if --peer lists all
+hosts. To share a lock between hosts, keep it on nodes with "mosaik node --lock".
+
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
 resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
 COMMAND. If the lock is lost, COMMAND receives SIGTERM, and SIGKILL 5 s later.
