@@ -41,12 +41,16 @@ func (s *service) staysOffline(parts ...string) {
 	s.d.logf("host %d: %s", s.host, s.mustView().Reason)
 }
 
-// A single host bootstraps the group after the delay, whether or not its own address is among its peers.
+// A single host needs a number of members, whether or not its own address is among its peers. With 1, it bootstraps the group
+// after the delay.
 func TestSingleHostBootstraps(t *testing.T) {
 	d := deploy(t, 2)
 	for host, peers := range [][]string{nil, {d.addr(1)}} {
+		joinsOnly := d.start(host, peers)
+		joinsOnly.staysOffline("MOSAIK_MEMBERS", "list all hosts")
+		joinsOnly.stop()
 		start := time.Now()
-		s := d.start(host, peers)
+		s := d.start(host, peers, "-expect=1")
 		s.awaitVoters(1)
 		if took := time.Since(start); took < bootstrapDelay {
 			t.Errorf("host %d bootstrapped the group after %v", host, took)
@@ -73,9 +77,9 @@ func TestQuorumBootstrapsWithoutLateHost(t *testing.T) {
 // A host with the wrong secret does not bootstrap a group, and reports which peer rejected it.
 func TestWrongSecret(t *testing.T) {
 	d := deploy(t, 2)
-	first := d.start(0, nil, "-secret=of the network")
+	first := d.start(0, nil, "-expect=1", "-secret=of the network")
 	first.awaitVoters(1)
-	wrong := d.start(1, []string{d.addr(0)}, "-secret=of another")
+	wrong := d.start(1, []string{d.addr(0)}, "-expect=1", "-secret=of another")
 	wrong.staysOffline("secret", d.net.Addr(0))
 	wrong.stop()
 	right := d.start(1, []string{d.addr(0)}, "-secret=of the network")
@@ -90,11 +94,11 @@ func TestStaleAddress(t *testing.T) {
 	if err := d.net.Move(0); err != nil {
 		t.Fatal(err)
 	}
-	first := d.start(0, nil)
+	first := d.start(0, nil, "-expect=1")
 	first.awaitVoters(1)
 	first.mustQuote(1)
 
-	lost := d.start(1, []string{old})
+	lost := d.start(1, []string{old}, "-expect=1")
 	lost.staysOffline(old)
 	if text := lost.output(); !hasWarning(text, old) {
 		t.Errorf("no warning names %s:\n%s", old, text)
@@ -132,7 +136,7 @@ lines:
 // settings can be changed while the group runs.
 func TestHostsWithDifferentSettingsJoin(t *testing.T) {
 	d := deploy(t, 3)
-	first := d.start(0, nil)
+	first := d.start(0, nil, "-expect=1")
 	first.awaitVoters(1)
 	first.mustQuote(1)
 	slowElection := d.start(1, []string{d.addr(0)}, "-election=5s")

@@ -57,6 +57,8 @@ func TestNewNodeReportsQuorumLoss(t *testing.T) {
 				var flags []string
 				if c.durable {
 					flags = append(flags, d.diskOf(i%c.hosts, i), "-expect=2")
+				} else if i == 0 {
+					flags = append(flags, "-expect=1")
 				}
 				if c.hosts == 1 {
 					return d.run(0, nil, flags...)

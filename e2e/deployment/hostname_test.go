@@ -23,26 +23,31 @@ var mountHostsFile = sync.OnceValue(func() error {
 	return syscall.Mount(own.Name(), hostsFile, "", syscall.MS_BIND, "")
 })
 
-// publish makes name resolve to the current address of a host.
-func (d *deployment) publish(name string, host int) {
+// publish makes the names resolve to the current addresses of hosts 0, 1 and so on.
+func (d *deployment) publish(names ...string) {
 	d.t.Helper()
 	if err := mountHostsFile(); err != nil {
 		d.t.Fatal(err)
 	}
-	if err := os.WriteFile(hostsFile, fmt.Appendf(nil, "127.0.0.1 localhost\n%s %s\n", d.net.Addr(host), name), 0o644); err != nil {
+	table := []byte("127.0.0.1 localhost\n")
+	for host, name := range names {
+		table = fmt.Appendf(table, "%s %s\n", d.net.Addr(host), name)
+		d.logf("%s is %s", name, d.net.Addr(host))
+	}
+	if err := os.WriteFile(hostsFile, table, 0o644); err != nil {
 		d.t.Fatal(err)
 	}
-	d.logf("%s is %s", name, d.net.Addr(host))
 }
 
-// Peers can be configured by host name. A host that changes its address is found when the name is resolved again.
+// Peers can be configured by host name. Hosts recognize their own names in the list, and bootstrap the group once all have responded.
+// A host that changes its address is found when the name is resolved again.
 func TestHostNames(t *testing.T) {
 	d := deploy(t, 2)
-	const name = "prices-0.test"
-	d.publish(name, 0)
-	first := d.start(0, nil)
-	first.awaitVoters(1)
-	second := d.start(1, []string{name + ":4001"})
+	names := []string{"prices-0.test", "prices-1.test"}
+	d.publish(names...)
+	first := d.start(0, names)
+	first.staysOffline(names[1] + " has not responded")
+	second := d.start(1, []string{names[0] + ":4001", names[1]})
 	second.awaitVoters(2)
 	first.stop()
 	second.awaitVoters(1)
@@ -50,6 +55,6 @@ func TestHostNames(t *testing.T) {
 	if err := d.net.Move(0); err != nil {
 		t.Fatal(err)
 	}
-	d.publish(name, 0)
+	d.publish(names...)
 	d.start(0, nil).awaitVoters(2)
 }

@@ -122,10 +122,13 @@ func (d *deployment) addNAT(host int, symmetric bool) {
 	d.behindNAT[host] = true
 }
 
-// startInternet starts a service with internet reach and host 0 as its bootstrap peer.
+// startInternet starts a service with internet reach and host 0 as its bootstrap peer. Host 0 bootstraps the group.
 func (d *deployment) startInternet(host int, flags ...string) *service {
 	d.t.Helper()
 	env := []string{"MOSAIK_REACH=internet", "MOSAIK_PEERS=" + d.addr(0)}
+	if host == 0 {
+		env = append(env, "MOSAIK_MEMBERS=1")
+	}
 	return d.run(host, env, append(flags, "-ticks", "-name=host-"+string(rune('0'+host)))...)
 }
 

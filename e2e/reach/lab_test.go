@@ -183,11 +183,13 @@ func (h *host) enableFirewall() {
 		ip daddr 239.255.255.250 udp dport 1900 accept; }; }`)
 }
 
-// command returns a command for this host. Nodes have reach internet unless the caller adds another setting.
+// command returns a command for this host. Nodes have reach internet unless the caller adds another setting. They
+// may bootstrap alone, so that only discovery keeps them from doing so twice.
 func (h *host) command(program string, args ...string) *exec.Cmd {
 	h.t.Helper()
 	cmd := exec.Command(tier.Tool(h.t, program), args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "MOSAIK_REGISTRY=" + h.dir, "MOSAIK_REACH=internet", "MOSAIK_OPEN=on"}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + h.dir, "MOSAIK_REGISTRY=" + h.dir,
+		"MOSAIK_REACH=internet", "MOSAIK_OPEN=on", "MOSAIK_MEMBERS=1"}
 	return cmd
 }
 

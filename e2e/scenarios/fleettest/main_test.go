@@ -123,7 +123,7 @@ func (p *pod) start() {
 		p.store = &faultyStore{p.store.(fullStore), p.disk}
 	}
 	p.net = must(mosaik.New(t.Context(), "shop", mosaik.WithoutRegistry(), mosaik.WithStorage(p.store), mosaik.WithTags(metastore.NodeTag),
-		mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
+		mosaik.WithMembers(3), mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
 			c.NewHost, c.Key = p.f.fabric.NewHost, p.key()
 			c.Listen, c.Peers = []string{p.addr}, p.seeds
 			c.OpenNetwork = true // the name "shop" resolves to simulated hosts
