@@ -1,0 +1,480 @@
+package histories
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// outcome is something that the model counts. All but the first are exceptions from its checks.
+type outcome string
+
+const (
+	flawless        outcome = "all hosts serve, and have all acknowledged writes"
+	lostWithMemory  outcome = "write lost: a majority of the voters in memory stopped, and no other member had applied it"
+	lostWithDisks   outcome = "write lost: a majority of the voters' disks was destroyed, and no other member had applied it"
+	lostToOldDisk   outcome = "write lost: an old disk returned, and no reachable peer could recognize it"
+	keptApart       outcome = "write kept in a second history, which waits for an operator"
+	quorumDestroyed outcome = "a group waits for an operator, because the data of a quorum is lost"
+	yieldsToRemnant outcome = "a group waits for an operator, because it is in conflict with a larger history that has no quorum"
+	splitByOldDisk  outcome = "members disagree or stall after an old disk that no reachable peer could recognize"
+	lockRemnant     outcome = "the lock serves, except on the members that are left of a history without a quorum"
+	lockNotPromised outcome = "two lock holders among nodes that share neither a list nor a number"
+)
+
+// recognitionTime is how long two members must have been online together until each must recognize the other's earlier disk
+// images. Members record each other's progress every 30 s, and the programs pause for up to 15 s.
+const recognitionTime = 45 * time.Second
+
+// write is an attempt to sell a seat. Its buyer is unique.
+type write struct {
+	sale
+	group        group
+	began        time.Time
+	acknowledged time.Time // zero if the call is in progress or its outcome is unknown
+	erased       bool      // the last replica that had applied it has dropped it
+	destroyed    outcome   // why all of its copies are gone, if they are
+	rolledBack   bool      // an old disk without it went unrecognized
+}
+
+// precedes reports whether a write was acknowledged before another one began.
+func (w *write) precedes(other *write) bool {
+	return !w.acknowledged.IsZero() && w.acknowledged.Before(other.began)
+}
+
+// storage is a disk, or the memory of one process, as the oracle last saw it.
+type storage struct {
+	dir      string // empty in memory
+	peer     mosaik.PeerID
+	replicas map[group]*replica
+	lastUsed time.Time
+}
+
+// replica is the part of a storage that belongs to one group.
+type replica struct {
+	history string          // in which it was last online; empty for an empty or old disk
+	applied map[*write]bool // it may have further writes in its log
+	// missing is not nil for an old disk that has not been online yet, and lists the writes that began before it returned.
+	missing []*write
+	// together says since when each peer has been online beside this replica, and seen up to when this replica must remember it.
+	together, seen map[mosaik.PeerID]time.Time
+}
+
+// membership is the newest known set of voters of a history.
+type membership struct {
+	term   uint64
+	voters []mosaik.PeerID
+}
+
+// oracle decides what the groups owe to their users, from the faults and from the public status and local reads of the members.
+// The run calls observe before each fault, so the network is constant between two observations.
+type oracle struct {
+	*lab
+	servers []*host
+	record  func(format string, args ...any)
+
+	attached    map[*host]*storage
+	existing    map[*storage]bool // the attached storages and the unmounted volumes, but no images
+	memberships map[group]map[string]membership
+	outnumbered map[group]bool // at some time, the hosts without the group's data were a majority
+	misled      map[group]bool // an old disk has had a leader while no reachable peer could recognize it
+
+	// mu guards the following fields, which the programs use too.
+	mu       sync.Mutex
+	writes   map[string]*write // by buyer
+	attempts int
+	holders  map[*process]holder
+	outcomes map[outcome]bool
+}
+
+// holder is a program that has acquired the lock and has not released it.
+type holder struct {
+	name  string
+	lease *collections.Lease
+}
+
+func newOracle(l *lab, servers []*host, record func(string, ...any)) *oracle {
+	o := &oracle{lab: l, servers: servers, record: record, attached: map[*host]*storage{}, existing: map[*storage]bool{},
+		memberships: map[group]map[string]membership{}, outnumbered: map[group]bool{}, misled: map[group]bool{},
+		writes: map[string]*write{}, holders: map[*process]holder{}, outcomes: map[outcome]bool{}}
+	for _, g := range allGroups {
+		o.memberships[g] = map[string]membership{}
+	}
+	for _, h := range l.hosts {
+		o.attach(h, o.newStorage(h.dir))
+	}
+	return o
+}
+
+// begin registers a write before its call, because a member can apply it and be destroyed before the call returns.
+func (o *oracle) begin(g group, seat, seller string) *write {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.attempts++
+	w := &write{group: g, began: time.Now(), sale: sale{Seat: seat, Buyer: fmt.Sprint(seller, "#", o.attempts)}}
+	o.writes[w.Buyer] = w
+	return w
+}
+
+func (o *oracle) end(w *write, sold bool, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if sold {
+		w.acknowledged = time.Now()
+	} else if err == nil {
+		delete(o.writes, w.Buyer)
+	}
+}
+
+// acquired checks that no other program is entitled to use the lock.
+func (o *oracle) acquired(p *process, name string, lease *collections.Lease) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, other := range o.holders {
+		switch {
+		case !held(other.lease) || !held(lease):
+		case o.servers[0].local:
+			o.outcomes[lockNotPromised] = true
+		default:
+			o.Errorf("at %s, %s has acquired the lock while %s holds it", clock(time.Now()), name, other.name)
+		}
+	}
+	o.holders[p] = holder{name, lease}
+}
+
+func (o *oracle) released(p *process) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.holders, p)
+}
+
+// clock formats a time like the schedule. Virtual time starts at midnight.
+func clock(t time.Time) string {
+	return t.Sub(t.Truncate(24 * time.Hour)).Round(time.Millisecond).String()
+}
+
+func (o *oracle) newStorage(dir string) *storage {
+	s := &storage{dir: dir, replicas: map[group]*replica{}}
+	for _, g := range allGroups {
+		s.replicas[g] = &replica{applied: map[*write]bool{}, seen: map[mosaik.PeerID]time.Time{}}
+	}
+	return s
+}
+
+// image returns a copy of a stopped host's storage.
+func (o *oracle) image(h *host, dir string) *storage {
+	original := o.attached[h]
+	s := &storage{dir: dir, peer: original.peer, lastUsed: original.lastUsed, replicas: map[group]*replica{}}
+	for g, r := range original.replicas {
+		s.replicas[g] = &replica{history: r.history, applied: maps.Clone(r.applied), missing: r.missing, seen: maps.Clone(r.seen)}
+	}
+	return s
+}
+
+// attach gives a host another storage, and returns the previous one.
+func (o *oracle) attach(h *host, s *storage) *storage {
+	previous := o.attached[h]
+	o.attached[h], o.existing[s] = s, true
+	o.countEmptyHosts()
+	return previous
+}
+
+func (o *oracle) started(h *host) { o.attached[h].peer = h.net.ID() }
+
+func (o *oracle) stopped(h *host) {
+	s := o.attached[h]
+	s.lastUsed = time.Now()
+	o.observe() // a graceful stop takes time, and changes the voters
+	if s.dir == "" {
+		o.destroy(o.attach(h, o.newStorage("")))
+	}
+}
+
+// outdate records that a disk returns after its host has run with the same key on another one.
+func (o *oracle) outdate(old, newer *storage) {
+	if !newer.lastUsed.After(old.lastUsed) {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for g, r := range old.replicas {
+		r.history, r.missing = "", []*write{}
+		for _, w := range o.writes {
+			if w.group == g && !r.applied[w] {
+				r.missing = append(r.missing, w)
+			}
+		}
+	}
+	o.countEmptyHosts()
+}
+
+// destroy records the loss of a storage. That excuses the loss of a write only if a majority of the voters has lost its data, and no
+// remaining replica has applied the write.
+func (o *oracle) destroy(s *storage) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.existing, s)
+	excuse := lostWithMemory
+	if o.servers[0].dir != "" {
+		excuse = lostWithDisks
+	}
+	for _, g := range dataGroups {
+		if !o.majorityLost(g, s.replicas[g].history) {
+			continue
+		}
+		for _, w := range o.writes {
+			if w.group == g && !w.erased && !o.exists(w) {
+				w.destroyed = excuse
+			}
+		}
+	}
+}
+
+// exists reports whether a replica has applied a write.
+func (o *oracle) exists(w *write) bool {
+	for s := range o.existing {
+		if s.replicas[w.group].applied[w] {
+			return true
+		}
+	}
+	return false
+}
+
+// intactVoters returns the number of voters of a history whose data exists, and the number of all its voters.
+func (o *oracle) intactVoters(g group, history string) (intact, voters int) {
+	m := o.memberships[g][history]
+	for s := range o.existing {
+		if s.replicas[g].history == history && slices.Contains(m.voters, s.peer) {
+			intact++
+		}
+	}
+	return intact, len(m.voters)
+}
+
+// majorityLost reports whether a majority of the voters of a history has lost its data. An empty name stands for any history.
+func (o *oracle) majorityLost(g group, history string) bool {
+	for name := range o.memberships[g] {
+		if intact, voters := o.intactVoters(g, name); (history == "" || name == history) && 2*(voters-intact) > voters {
+			return true
+		}
+	}
+	return false
+}
+
+// quorumSurvives reports whether the data of a quorum of some history exists, or the group has never had a history.
+func (o *oracle) quorumSurvives(g group) bool {
+	for history := range o.memberships[g] {
+		if intact, voters := o.intactVoters(g, history); 2*intact > voters {
+			return true
+		}
+	}
+	return len(o.memberships[g]) == 0
+}
+
+// countEmptyHosts notices when the servers without a group's data are enough to bootstrap a second history.
+func (o *oracle) countEmptyHosts() {
+	for _, g := range allGroups {
+		empty := filter(o.servers, func(h *host) bool { return o.attached[h] == nil || o.attached[h].replicas[g].history == "" })
+		if len(o.memberships[g]) > 0 && 2*len(empty) > len(o.servers) {
+			o.outnumbered[g] = true
+		}
+	}
+}
+
+// mayStayApart reports whether a group has two histories for a reason that no rule can prevent: stores on one host that were not in
+// use at the same time, or a majority of empty hosts. Such histories wait for an operator.
+func (o *oracle) mayStayApart(g group) bool {
+	members := filter(o.hosts, (*host).isMember)
+	inConflict := slices.ContainsFunc(members, func(h *host) bool { return len(h.status(g).Conflicts) > 0 })
+	storesOnOneHost := o.servers[0].local && o.servers[0].dir != ""
+	return inConflict && (o.outnumbered[g] || storesOnOneHost)
+}
+
+// hasSplitLogs reports whether an old disk that went unrecognized has visibly led to two different logs of one history. For the data
+// groups, the evidence is an acknowledged write from before the rollback that some members have, and that is missing from a member
+// with a later write.
+func (o *oracle) hasSplitLogs(g group) bool {
+	if !o.misled[g] || g == theLock {
+		return o.misled[g]
+	}
+	for _, w := range o.writes {
+		if w.group != g || !w.rolledBack || !o.exists(w) {
+			continue
+		}
+		for s := range o.existing {
+			if r := s.replicas[g]; !r.applied[w] && slices.ContainsFunc(slices.Collect(maps.Keys(r.applied)), w.precedes) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isLockRemnant reports whether a member is left of a lock's history without a quorum, which empty hosts have bootstrapped again.
+func (o *oracle) isLockRemnant(h *host) bool {
+	if !h.isMember() || h.status(theLock).History == "" {
+		return false
+	}
+	intact, voters := o.intactVoters(theLock, h.status(theLock).History)
+	return o.outnumbered[theLock] && 2*intact <= voters
+}
+
+// waitsForRemnant reports whether the history that prevails in a conflict, by its number of voters, may be one without a quorum.
+func (o *oracle) waitsForRemnant(g group) bool {
+	var withQuorum, without int // the most voters of such a history
+	for _, h := range filter(o.hosts, (*host).isMember) {
+		if intact, voters := o.intactVoters(g, h.status(g).History); 2*intact > voters {
+			withQuorum = max(withQuorum, voters)
+		} else {
+			without = max(without, h.status(g).Voters)
+		}
+	}
+	return g != theLock && o.mayStayApart(g) && without >= withQuorum
+}
+
+// observe reads the status and the state of all running members.
+func (o *oracle) observe() {
+	members := filter(o.hosts, (*host).isMember)
+	for _, g := range allGroups {
+		statuses := map[*host]groups.Status{}
+		for _, h := range members {
+			statuses[h] = h.status(g)
+			o.observeVoters(g, statuses[h])
+		}
+		for _, h := range members {
+			if g != theLock {
+				o.observeState(h, g, statuses[h])
+			}
+			o.observeOldDisk(h, g, statuses[h])
+			if r := o.attached[h].replicas[g]; statuses[h].Online {
+				r.history, r.missing = statuses[h].History, nil
+			}
+		}
+		for _, h := range o.hosts {
+			o.observePeers(h, g, statuses)
+		}
+	}
+}
+
+// observeVoters keeps the voters that the latest leader of a history reports.
+func (o *oracle) observeVoters(g group, s groups.Status) {
+	known, ok := o.memberships[g][s.History]
+	isNewer := s.Term > known.term || s.Term == known.term && s.Role == groups.Leader
+	if s.Voters == 0 || s.Leader.IsZero() || ok && !isNewer {
+		return
+	}
+	m := membership{term: s.Term}
+	for _, member := range s.Members {
+		if member.Voter {
+			m.voters = append(m.voters, member.Peer)
+		}
+	}
+	if !slices.Equal(m.voters, known.voters) && g == theMap {
+		voters := filter(o.hosts, func(h *host) bool { return slices.Contains(m.voters, o.attached[h].peer) })
+		o.record("    (history %s of the %s has %d voters, among them %v)", s.History, g, len(m.voters), voters)
+	}
+	o.memberships[g][s.History] = m
+}
+
+// observeState updates the writes that a replica has applied. A replica that is offline may not have replayed its log yet, so only
+// one that is online shows that it has dropped a write.
+func (o *oracle) observeState(h *host, g group, s groups.Status) {
+	r, buyers := o.attached[h].replicas[g], h.buyers(g)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, buyer := range buyers {
+		if w := o.writes[buyer]; w != nil {
+			r.applied[w], w.erased, w.destroyed = true, false, ""
+		}
+	}
+	for w := range r.applied {
+		if s.Online && buyers[w.Seat] != w.Buyer {
+			delete(r.applied, w)
+			w.erased = !o.exists(w)
+		}
+	}
+}
+
+// observeOldDisk excuses the writes that an old disk lacks, if it has a leader while no reachable peer can recognize it.
+func (o *oracle) observeOldDisk(h *host, g group, status groups.Status) {
+	s := o.attached[h]
+	recognizes := func(peer *host) bool {
+		return peer.running() && peer.side == h.side && o.attached[peer].replicas[g].seen[s.peer].After(s.lastUsed)
+	}
+	if s.replicas[g].missing == nil || status.Leader.IsZero() || slices.ContainsFunc(o.servers, recognizes) {
+		return
+	}
+	o.misled[g] = true
+	for _, w := range s.replicas[g].missing {
+		w.rolledBack = true
+	}
+}
+
+// observePeers updates what a replica must remember about the progress of its peers.
+func (o *oracle) observePeers(h *host, g group, statuses map[*host]groups.Status) {
+	r, now := o.attached[h].replicas[g], time.Now()
+	together := map[mosaik.PeerID]time.Time{}
+	for peer, s := range statuses {
+		if peer == h || peer.side != h.side || !s.Online || !statuses[h].Online || s.History != statuses[h].History {
+			continue
+		}
+		since, ok := r.together[s.Self]
+		if !ok {
+			since = now
+		}
+		if together[s.Self] = since; now.Sub(since) >= recognitionTime {
+			r.seen[s.Self] = now.Add(-recognitionTime)
+		}
+	}
+	r.together = together
+}
+
+// checkWrites checks that all members that serve have all acknowledged writes, unless an exception applies.
+func (o *oracle) checkWrites() {
+	o.observe()
+	members := filter(o.hosts, (*host).isMember)
+	for _, g := range allGroups {
+		serving := filter(members, func(h *host) bool { return h.status(g).Online })
+		if len(serving) == 0 && o.waitsForRemnant(g) {
+			o.outcomes[yieldsToRemnant] = true
+		} else if len(serving) == 0 {
+			o.outcomes[quorumDestroyed] = true
+		}
+		var lost []*write
+		for _, w := range o.writes {
+			if w.group != g || w.acknowledged.IsZero() {
+				continue
+			}
+			switch everywhere := all(serving, func(h *host) bool { return o.attached[h].replicas[g].applied[w] }); {
+			case everywhere && len(serving) > 0:
+			case w.destroyed != "":
+				o.outcomes[w.destroyed] = true
+			case len(serving) == 0 && !w.erased: // it may be in a log that no member can apply
+			case o.exists(w) && o.mayStayApart(g):
+				o.outcomes[keptApart] = true
+			case w.rolledBack:
+				o.outcomes[lostToOldDisk] = true
+			case o.exists(w) && o.hasSplitLogs(g):
+				o.outcomes[splitByOldDisk] = true
+			default:
+				lost = append(lost, w)
+			}
+		}
+		if len(lost) > 0 {
+			slices.SortFunc(lost, func(a, b *write) int { return a.acknowledged.Compare(b.acknowledged) })
+			first, last := lost[0], lost[len(lost)-1]
+			keepers := filter(members, func(h *host) bool { return o.attached[h].replicas[g].applied[first] })
+			o.Errorf("the %s has lost %d writes that it acknowledged from %s to %s; the first is %v, erased: %t, still on %v",
+				g, len(lost), clock(first.acknowledged), clock(last.acknowledged), first.sale, first.erased, keepers)
+		}
+	}
+	if len(o.outcomes) == 0 && !o.Failed() {
+		o.outcomes[flawless] = true
+	}
+}
