@@ -246,7 +246,8 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 // choose the other.
 //
 // The merge changes nothing that the kept history has written. A collection also gets those writes of the other history
-// that do not touch the same data. Any other state machine gets none of its commands, unless the group names a merge policy.
+// that do not touch the same data. Any other state machine gets none of its commands. With a merge policy or [AvailabilityFirst],
+// such a state machine gets what the policy says instead.
 // Members on disk save a copy of what is dropped, which their [Status] names, and all members report it in
 // [Group.Divergences]. A merge cannot be undone.
 //

@@ -25,6 +25,7 @@ func TestInstallationsMeet(t *testing.T) {
 				tier.Need(t, tier.CI, "it runs six nodes")
 			}
 			runLab(t, kindMap, func(l *lab) {
+				l.useNoPolicy()
 				l.use(smallLog)
 				if c.expect {
 					l.use(groups.ExpectMembers(3))
@@ -38,7 +39,10 @@ func TestInstallationsMeet(t *testing.T) {
 				l.awaitConflict()
 				l.awaitState(orders, production...)
 				l.awaitState(load, staging...)
-				l.awaitUnited(production...)
+				l.awaitUnited(staging...)
+				if online := united(production); online != c.expect { // only a service serves beside a history with more commands
+					l.Errorf("production is online: %v", online)
+				}
 
 				l.orderMerge(production[0])
 				l.awaitState(load, l.hosts...)
@@ -105,6 +109,7 @@ func TestStaleHostRecovered(t *testing.T) {
 	for name, since := range map[string][]write{"no-write": nil, "one-write": {{put, "health", "check"}}} {
 		t.Run(name, func(t *testing.T) {
 			runLab(t, kindMap, func(l *lab) {
+				l.useNoPolicy()
 				l.use(smallLog)
 				hosts := l.bootstrap(3, onDisk)
 				shared := state{}.after(l.kind, l.write(hosts[0], write{put, "first", "day"})...)
@@ -129,11 +134,12 @@ func TestStaleHostRecovered(t *testing.T) {
 	}
 }
 
-// TestIdleHourWins lets the old hosts return with a compacted log, and serve nothing for over an hour before they meet the survivor.
+// TestOldHostsReturnApart lets the old hosts return with a compacted log, and run for a while before they meet the survivor.
 // They must not undo the recovery.
-func TestIdleHourWins(t *testing.T) {
-	tier.Need(t, tier.CI, "it runs for 70 minutes of virtual time")
+func TestOldHostsReturnApart(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs three nodes on disk")
 	runLab(t, kindList, func(l *lab) {
+		l.useNoPolicy()
 		l.use(smallLog)
 		hosts := l.bootstrap(3, onDisk)
 		lost, since := series(put, "old", 5), series(transact, "new", 5)
@@ -143,7 +149,7 @@ func TestIdleHourWins(t *testing.T) {
 		})
 		l.write(hosts[0], since...)
 		l.start(hosts[1:]...)
-		time.Sleep(70 * time.Minute)
+		time.Sleep(time.Minute)
 		l.heal()
 		l.awaitConflict()
 		l.awaitState(state{}.after(l.kind, lost...), hosts[1:]...)

@@ -54,14 +54,14 @@ type lab struct {
 	background sync.WaitGroup
 }
 
-// runLab runs a test in virtual time.
+// runLab runs a test in virtual time. Its group names a merge policy, so that histories with writes merge by themselves.
 func runLab(t *testing.T, k kind, test func(*lab), opts ...testnet.Option) {
 	synctest.Test(t, func(t *testing.T) {
 		if *showLogs {
 			opts = append(opts, testnet.Verbose(slog.LevelInfo))
 		}
 		quickStart := groups.WithConsensus(groups.Consensus{BootstrapDelay: 500 * time.Millisecond})
-		l := &lab{T: t, net: testnet.Simulated(t, 0, opts...), kind: k, options: []groups.Option{quickStart}}
+		l := &lab{T: t, net: testnet.Simulated(t, 0, opts...), kind: k, options: []groups.Option{quickStart, groups.MergeRepropose()}}
 		defer func() {
 			for _, h := range l.up() {
 				if s := h.status(); t.Failed() {
@@ -76,6 +76,9 @@ func runLab(t *testing.T, k kind, test func(*lab), opts ...testnet.Option) {
 }
 
 func (l *lab) use(opts ...groups.Option) { l.options = append(l.options, opts...) }
+
+// useNoPolicy gives the group the default, with which only a recovery leads to such a merge. It must precede use.
+func (l *lab) useNoPolicy() { l.options = l.options[:1] }
 
 // lateOption evaluates an option at each start of a node.
 func lateOption[O ~func(C) error, C any](option func() O) O {

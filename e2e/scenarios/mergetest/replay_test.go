@@ -32,6 +32,7 @@ func TestReplayUndoesNewWrites(t *testing.T) {
 				tier.Need(t, tier.CI, "the default tier runs one case")
 			}
 			runLab(t, c.kind, func(l *lab) {
+				l.useNoPolicy()
 				hosts := l.bootstrap(3, onDisk)
 				if q, ok := hosts[0].replica.(queueReplica); ok { // a replayed claim would turn a new job into a dead letter
 					must(q.SetPolicy(l.Context(), collections.JobPolicy{MaxAttempts: 1}))
@@ -52,6 +53,7 @@ func TestReplayUndoesNewWrites(t *testing.T) {
 func TestReplayedTrimKeepsNewItems(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs three nodes on disk")
 	runLab(t, kindLog, func(l *lab) {
+		l.useNoPolicy()
 		hosts := l.bootstrap(3, onDisk)
 		lost, added := series(trim, "lost", 5), series(put, "new", 3)
 		l.outage(hosts, func() { l.write(hosts[1], lost...) })

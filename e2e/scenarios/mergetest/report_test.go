@@ -29,7 +29,7 @@ type report struct {
 
 var (
 	countPattern = regexp.MustCompile(`^a merge has dropped (up to |an unknown number|)(\d*)`)
-	copyPattern  = regexp.MustCompile(`before the merge is in ([^;]+)`)
+	copyPattern  = regexp.MustCompile(`the earlier state is in ([^;]+)`)
 )
 
 // admits reports whether the report is true if n writes were dropped.

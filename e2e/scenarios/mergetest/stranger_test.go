@@ -205,7 +205,7 @@ func TestMergeWithoutSnapshots(t *testing.T) {
 		var replicas []journalReplica
 		for _, h := range l.hosts {
 			g := must(groups.Join(l.net.Node(h.index), groups.OpenKey("broken"), func() *brokenJournal { return new(brokenJournal) },
-				groups.WithStorage(h.store), groups.BootstrapAlone()))
+				groups.WithStorage(h.store), groups.BootstrapAlone(), groups.MergeRepropose()))
 			must(g.Execute(l.Context(), fmt.Sprint("key", h.index)))
 			replicas = append(replicas, journalReplica{g})
 		}

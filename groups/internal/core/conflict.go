@@ -103,9 +103,22 @@ func (c *conflictDetector) isRival(p *peer) bool {
 
 // isAutomatic reports whether this history and that of a peer are of a kind that merges without an order.
 func (c *conflictDetector) isAutomatic(p *peer) bool {
-	// v0.14 would apply the old commands in a user's state machine.
-	sparesWinner := p.announces(wire.KeepsApart) || c.r.merger.effects() != nil
-	return c.mergesUnasked(p) || (sparesWinner && c.r.merger.separatedByRecovery(p.hello))
+	mg := c.r.merger
+	switch {
+	case c.mergesUnasked(p):
+		return true
+	case !mg.separatedByRecovery(p.hello):
+		return false
+	case mg.effects() != nil: // the screen keeps what it can
+		return true
+	case !p.announces(wire.KeepsApart): // v0.14 would apply the old commands in a user's state machine
+		return false
+	}
+	// All commands of the loser are dropped, which the recovery has ordered only for the earlier ones.
+	if x := mg.rivalOf(p); x.Outranks(x.Local) {
+		return !mg.wroteSinceRecovery(p.hello)
+	}
+	return !p.announces(wire.WroteSinceRecovery)
 }
 
 // needsOrder reports whether only an operator may merge this history with that of a peer if the loser has writes.
@@ -132,6 +145,7 @@ func (c *conflictDetector) sidesOf(p *peer) (own, other genesis.Side) {
 		return genesis.BranchOf(a, b).Reason == wire.Ordered || (o.stored && !o.seed.IsZero())
 	}
 	own, other = x.Local, x.Side
+	own.Commands = p.sentCommands // both sides compare the same numbers, or each could believe that it is ahead
 	own.Voters, other.Voters = c.table.Voters(), h.Condition.Voters()
 	own.Serves = c.protected() || serves(&c.ancestry, helloAncestry(h), c.ownOrigin())
 	other.Serves = c.peerProtected(h) || serves(helloAncestry(h), &c.ancestry, c.originOf(h))
@@ -273,6 +287,10 @@ func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	}
 	if c.isRival(to) {
 		m.Condition |= c.r.merger.ownWrites(to.hello) | wire.VoterCount(c.table.Voters())
+		if c.r.merger.wroteSinceRecovery(to.hello) {
+			m.Condition |= wire.WroteSinceRecovery
+		}
+		to.sentCommands = m.Commands
 	}
 	if c.inHistory() && !c.table.Durable() {
 		m.Condition |= wire.InMemory
@@ -330,7 +348,8 @@ func (c *conflictDetector) describe(p *peer) Conflict {
 	if c.isAutomatic(p) && !c.isOtherInstallation(h) {
 		x.Discards, x.Older = c.discardedBy(p), false
 	}
-	if x.Keep, x.Led = h.HistoryID, !h.Leader.IsZero(); c.prevails(p) {
+	x.Keep, x.Led = h.HistoryID, !h.Leader.IsZero()
+	if c.prevails(p) {
 		x.Keep, x.Led = c.historyID, c.lead != 0
 	}
 	return x

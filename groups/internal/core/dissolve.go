@@ -24,6 +24,7 @@ const copyRetryInterval = 10 * time.Second
 type dissolution struct {
 	gone    wire.Gone     // zero after a removal
 	removal bool          // the history continues without this member
+	lost    bool          // after a removal, the history is known to lack commands of this member
 	saving  bool          // the driver is saving the copy
 	saved   bool          // the copy is safe, or the member leaves without one
 	failure string        // why the last attempt to save the copy has failed, or empty
@@ -53,23 +54,24 @@ func (mg *merger) onDissolved(x wire.Gone) {
 // verdictWait is how long a removed member waits for a peer that can tell whether the history has its entries.
 const verdictWait = 2 * time.Second
 
-// onRemovedWithWrites handles the removal of a member whose store may have the last copy of some writes.
-func (mg *merger) onRemovedWithWrites() {
+// onRemovedWithWrites handles the removal of a member whose store may have the last copy of some writes. lost means that
+// the history is known to lack them.
+func (mg *merger) onRemovedWithWrites(lost bool) {
 	if mg.dissolution == nil {
-		mg.dissolution = &dissolution{removal: true, retryAt: mg.now + verdictWait}
+		mg.dissolution = &dissolution{removal: true, lost: lost, retryAt: mg.now + verdictWait}
 		mg.statusChanged()
 	}
 }
 
 // leaveRemoved saves the copy of a removed member if it needs one, and then lets it join again.
 func (mg *merger) leaveRemoved() {
-	switch {
-	case mg.dissolution.saved || mg.r.fetcher.released || mg.r.stores.peersFound(wire.HoldsYourLog):
+	switch d := mg.dissolution; {
+	case d.saved || mg.r.fetcher.released || (!d.lost && mg.r.stores.peersFound(wire.HoldsYourLog)):
 		mg.dissolution = nil
 		mg.r.rejoin()
 	case mg.hasFinalState():
 		e := Event{From: mg.historyID, Commands: mg.userIndex}
-		if mg.r.stores.peersFound(wire.LacksYourLog) {
+		if d.lost || mg.r.stores.peersFound(wire.LacksYourLog) {
 			e.Dropped = wire.Drops{Writes: 1, Bound: wire.Uncounted}
 		}
 		mg.saveCopy(e)

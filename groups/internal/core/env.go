@@ -45,8 +45,9 @@ type peer struct {
 	hello        *wire.Hello   // latest hello on the current bond; nil while the bond is down
 	ackedVersion uint64        // version of this member's hello that the peer acknowledged
 
-	helloAt    time.Duration // monotonic reading at which hello arrived
-	sentClocks clock.Reading // this member's clocks at the time of its latest hello to the peer
+	helloAt      time.Duration // monotonic reading at which hello arrived
+	sentClocks   clock.Reading // this member's clocks at the time of its latest hello to the peer
+	sentCommands Index         // the number of commands in that hello, if the peer is in another history
 
 	lastAck appendAck // the latest acknowledgment of an append on this bond
 

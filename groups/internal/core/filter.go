@@ -140,7 +140,7 @@ func (f *raftFilter) checkLostEntries(m *raftpb.Message) {
 		return
 	}
 	// Only a durable log can have lost synced entries, and a later leader may have truncated those that a deposed leader refers to.
-	if !f.cfg.Durable || m.GetTerm() < f.term {
+	if !f.cfg.Durable || m.GetTerm() < f.term || !f.takesEntries() {
 		return
 	}
 	f.r.stores.rejoinAsOldCopy(m.GetCommit())

@@ -359,7 +359,7 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 	case j.r.departure.active:
 		j.r.departure.confirm()
 	case j.r.stores.mayOutliveLog(p):
-		j.r.merger.onRemovedWithWrites()
+		j.r.merger.onRemovedWithWrites(false)
 	default:
 		j.r.rejoin()
 	}

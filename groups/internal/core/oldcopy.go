@@ -35,6 +35,7 @@ type storeWitness struct {
 	// termStarts holds the first entry of each recent term that this member has delivered without a gap. It outlasts compaction.
 	termStarts []position
 	delivering uint64 // the last entry passed to onDelivering
+	startTerm  uint64 // raft's term when this member resumed the history
 }
 
 // SeenStore is the highest wire.Progress.Held that a member has reported. The driver stores it as JSON, so the names of the fields
@@ -63,7 +64,7 @@ func (w *storeWitness) annotateHello(m *wire.Hello, to *peer) {
 	m.Progress.Member, m.Progress.Seen = to.hello.Member, w.seenOf(to.hello.Member)
 	m.Progress.Last, _ = w.log.LastIndex() // zero only keeps the peer suspicious
 	if w.cfg.Durable {
-		m.Progress.Held = w.held()
+		m.Progress.Held = max(w.reported, firstIndex) // the peer stores each new value, so other hellos repeat the last one
 	}
 	if w.table.WasRemoved(to.hello.Member) {
 		m.Condition |= w.compareLog(position{to.hello.Committed, to.hello.CommittedTerm})
@@ -132,7 +133,12 @@ func (w *storeWitness) rejoinAsOldCopy(held uint64) {
 	last, _ := w.log.LastIndex() // only for the message
 	w.out.Events = append(w.out.Events, Event{Kind: EventOldCopy, From: w.historyID,
 		Reason: fmt.Sprintf("it has held the entries up to %d, but its log ends at %d", held, last)})
-	w.r.rejoin()
+	// Several old copies may have formed a quorum, and acknowledged commands that nobody else has.
+	if w.cfg.SavesCopies && w.r.uptime.lastCommand.term > w.startTerm {
+		w.r.merger.onRemovedWithWrites(true)
+	} else {
+		w.r.rejoin()
+	}
 }
 
 // An old copy that no peer recognizes can still make a history lose entries. If it then removes the member that has them, that member

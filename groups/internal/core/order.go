@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -108,9 +109,29 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 		return a, false
 	}
 	q.lastAttempt, q.sent = c.now, true
-	c.onOrder(c.cfg.Self, m)
-	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.announces(wire.KeepsApart) }) {
-		c.send(peerID, m)
-	}
+	c.sendOrder(m)
 	return a, false
+}
+
+// sendOrder passes an order to the members that must act on it, which may include this member.
+func (c *conflictDetector) sendOrder(m *wire.MergeOrder) {
+	// If the history to drop has a leader, only that leader gets the order. A member that has lost its bond to it would end the history.
+	var dropLeader id.PeerID
+	if m.Drop == c.historyID {
+		dropLeader = c.leaderPeer()
+	}
+	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.announcesHistory(m.Drop) }) {
+		dropLeader = cmp.Or(dropLeader, c.peers[peerID].hello.Leader)
+	}
+	acts := func(peerID id.PeerID, history wire.HistoryID) bool {
+		return history == m.Keep || (history == m.Drop && (dropLeader.IsZero() || dropLeader == peerID))
+	}
+	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.announces(wire.KeepsApart) }) {
+		if acts(peerID, c.peers[peerID].hello.HistoryID) {
+			c.send(peerID, m)
+		}
+	}
+	if acts(c.cfg.Self, c.historyID) {
+		c.onOrder(c.cfg.Self, m)
+	}
 }

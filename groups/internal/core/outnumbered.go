@@ -25,9 +25,18 @@ func (ms *membership) updateOutnumbered() {
 	}
 }
 
+// expectedMembers returns the number with which absent members would restart. That is this member's own, if it has one, because the
+// log has the number of the first start. A change by Configure overrides it.
+func (ms *membership) expectedMembers() int {
+	if ms.cfg.HasNumber && ms.policy.Expect == ms.ancestry.Policy.Expect {
+		return ms.cfg.Expect
+	}
+	return ms.policy.Expect
+}
+
 // neededMembers returns the fewest members that leave too few expected ones for another bootstrap.
 func (ms *membership) neededMembers() int {
-	return ms.policy.Expect - genesis.Quorum(ms.policy.Expect) + 1
+	return ms.expectedMembers() - genesis.Quorum(ms.expectedMembers()) + 1
 }
 
 // presentMembers counts the members that could vote in a bootstrap after a restart. Only the leader needs a bond to each of them, so
@@ -44,6 +53,6 @@ func (ms *membership) presentMembers() (n int) {
 // outnumberedReason explains why an outnumbered history is offline.
 func (ms *membership) outnumberedReason() reason.Reason {
 	return reason.Newf(status.CodeTooFewMembers, "only %d of %d expected members are present, and the others could start the group a "+
-		"second time because it is in memory; start %d more, or lower ExpectMembers with Configure",
-		ms.presentMembers(), ms.policy.Expect, ms.neededMembers()-ms.presentMembers())
+		"second time because it is in memory; start %d more, with a lower number of members if the group should stay smaller",
+		ms.presentMembers(), ms.expectedMembers(), ms.neededMembers()-ms.presentMembers())
 }

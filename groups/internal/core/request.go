@@ -163,7 +163,6 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime, RequestToken, RequestCompare:
 			if q.Kind == RequestPolicy {
 				q.change = r.newID()
-				r.cfg.NamesMergePolicy = r.cfg.NamesMergePolicy || q.Update.Parts&PartMerge != 0
 			}
 			if q.Resolve != nil {
 				r.cfg.Resolve = q.Resolve
@@ -207,7 +206,7 @@ func (rq *requestQueue) startRecovery(q *Request, fail func(string)) {
 		return
 	}
 	if rq.dissolution != nil {
-		fail("the history has merged into another: " + rq.dissolution.reason().Text)
+		fail("this member is leaving its history: " + rq.dissolution.reason().Text)
 		return
 	}
 	survivors := rq.r.recoverer.survivors()

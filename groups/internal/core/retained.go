@@ -88,8 +88,9 @@ func (j *joiner) replacesRetained(h *wire.Hello) bool {
 	own := &j.retained.ancestry
 	// A related history continues the data, unless it was recovered from a shorter log. Any other replaces the data only if a user has
 	// given it up, by a deletion or an option.
-	base := genesis.BranchOf(helloAncestry(h), own).Base
-	lacksCommands := base.HistoryID == own.HistoryID && base.Last < j.retained.lastCommand && !j.hasEnded(own.HistoryID)
+	fork := genesis.BranchOf(helloAncestry(h), own)
+	acceptsLoss := fork.Reason == wire.Availability || j.cfg.Transient
+	lacksCommands := fork.Base.HistoryID == own.HistoryID && fork.Base.Last < j.retained.lastCommand && !j.hasEnded(own.HistoryID) && !acceptsLoss
 	return (j.related(h, own.HistoryID, own.Parents) && !lacksCommands) || j.isDeleted(own.HistoryID) || j.cfg.BootstrapAlone
 }
 

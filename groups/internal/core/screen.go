@@ -42,7 +42,8 @@ func (mg *merger) protectsWrites(p *peer) bool {
 
 // newReplayScreen returns the screen for the history of a peer.
 func (mg *merger) newReplayScreen(p *peer) *replayScreen {
-	h, theirs, protects := p.hello, helloAncestry(p.hello), mg.protectsWrites(p)
+	h := p.hello
+	theirs, protects := helloAncestry(h), mg.protectsWrites(p)
 	common, own := wire.CommonPrefix(&mg.ancestry, theirs), genesis.BranchOf(&mg.ancestry, theirs)
 	screen := mg.auditor.NewScreen(protects)
 	// Each history may have started from a saved state of its own, and a fork may have inherited entries that its parent has replaced.

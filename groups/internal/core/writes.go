@@ -66,11 +66,8 @@ func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
 	restoredAgain := c.separatedByRestore(c.ownOrigin(), c.originOf(h)) && !mg.related(h, mg.historyID, mg.ancestry.Parents)
 	// A history in memory that still waits for members has only what its program provides at each start.
 	ownSeed := !seed.IsZero() && (seed != wire.SeedOf(h.Parents) || restoredAgain) && (mg.table.Durable() || !mg.awaitingMembers())
-	// A fork may have inherited uncommitted entries that this history has replaced, so that equal numbers of commands prove nothing.
-	base := genesis.BranchOf(theirs, &mg.ancestry).Base
-	replaced := !mg.r.uptime.commandsInherited(&base, wire.CommonPrefix(&mg.ancestry, theirs))
 	shared := max(mg.sharedCommands(theirs), seedCommands(mg.ancestry.Parents))
-	if replaced && shared == mg.userIndex {
+	if mg.sharesDoubtfulCommands(theirs) {
 		shared = 0
 	}
 	switch {
@@ -81,6 +78,23 @@ func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
 	default:
 		return 0
 	}
+}
+
+// sharesDoubtfulCommands reports whether this history and another may have different commands at the same user indices. A fork inherits
+// uncommitted entries, which its parent may have replaced.
+func (mg *merger) sharesDoubtfulCommands(theirs *wire.Ancestry) bool {
+	common := wire.CommonPrefix(&mg.ancestry, theirs)
+	own, other := genesis.BranchOf(&mg.ancestry, theirs).Base, genesis.BranchOf(theirs, &mg.ancestry).Base
+	inherited := own.Last > common && mg.r.uptime.lastCommand.index > common
+	return inherited || !mg.r.uptime.commandsInherited(&other, common)
+}
+
+// wroteSinceRecovery reports whether this history has accepted a command after an operator had recovered it or the history of a peer.
+// That order cannot have meant to give up such a command.
+func (mg *merger) wroteSinceRecovery(h *wire.Hello) bool {
+	theirs := helloAncestry(h)
+	since := func(b genesis.Branch) bool { return b.FirstRecovery != 0 && mg.time > b.FirstRecovery }
+	return since(genesis.BranchOf(&mg.ancestry, theirs)) || since(genesis.BranchOf(theirs, &mg.ancestry))
 }
 
 // seedCommands returns the number of commands in the state from which a history has started.

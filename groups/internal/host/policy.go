@@ -144,7 +144,7 @@ func (l *loop) reportPolicy(before, after *State) {
 		l.policyCompared = true
 		switch parts, text := l.requested.diff(after); parts {
 		case 0:
-		case core.PartExpect: // only matters during the bootstrap
+		case core.PartExpect: // a roll-out of another number is no mistake
 			l.log.Info(text)
 		default:
 			l.log.Warn(text)

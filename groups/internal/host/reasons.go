@@ -275,7 +275,7 @@ func (g *Group) notes(s *State) reason.List {
 	notes.Add(status.CodeNoPreferredLeader, placed.preferredLeaderNote())
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
 	notes.Add(status.CodeMembersOutdated, g.types.note(s))
-	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
+	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // A roll-out of another number is no mistake.
 		notes.Add(status.CodeSettingsDiffer, diff)
 	}
 	notes.Add(status.CodeElectionTimeoutShort, describeExtendedTimeout(g.cfg.Engine.ElectionTimeout, s.ExtendedTimeout))

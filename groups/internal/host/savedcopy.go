@@ -64,8 +64,11 @@ func (g *Group) saveCopy(n core.Event) {
 // writeCopy writes the copy for an event to the store's archive, and returns the path of the file.
 func (g *Group) writeCopy(ctx context.Context, n *core.Event) (path string, err error) {
 	archive, name, temporary := g.cfg.Storage.(logstore.Archive), HistoryName(n.From), n.Temporary
-	if n.Into.IsZero() { // a history can remove a node more than once
+	switch removed := n.Into.IsZero(); {
+	case removed && n.Dropped.Writes > 0: // a history can remove a node more than once
 		name += fmt.Sprint("-", n.Commands)
+	case removed: // there is no sign of a loss, so the copy replaces an earlier one of its kind
+		name += "-removed"
 	}
 	add, write := archive.AddToArchive, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) }
 	switch {

@@ -142,6 +142,22 @@ func TestOutnumberedHistoryServesNoCalls(t *testing.T) {
 		f.request(n, &core.Request{Kind: core.RequestPolicy, Update: core.PolicyUpdate{Parts: core.PartExpect, Policy: core.Policy{Expect: 1}}})
 		f.add(n, time.Second)
 	})
+	t.Run("a member with a lower number takes over", func(t *testing.T) {
+		f, n := alone(t)
+		f.Tune = func(c *core.Config) { c.HasNumber = true }
+		added := f.Start(1, core.Normal, 1)
+		f.add(added, 10*time.Second)
+		f.leave(n)
+		f.add(added, 10*time.Second)
+	})
+	t.Run("the number was raised after the bootstrap", func(t *testing.T) {
+		f := newExpecting(t, 1, false)
+		f.Tune = func(c *core.Config) { c.HasNumber = true }
+		added := f.Start(1, core.Normal, 3)
+		f.add(added, 10*time.Second)
+		f.leave(f.nodes[0])
+		f.staysOffline(added, status.CodeTooFewMembers)
+	})
 	t.Run("a recovery covers only the members that were lost", func(t *testing.T) {
 		f := newExpecting(t, 3, false)
 		n := f.nodes[0]
@@ -253,4 +269,48 @@ func TestRemovedMemberSavesLastCopy(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The wrong side of a partition is recovered, and both sides go on writing. Neither loses its commands without an order.
+func TestWritesSinceRecoveryNeedOrder(t *testing.T) {
+	f := newExpecting(t, 3, true)
+	alone := f.nodes[0]
+	f.partition(func(i int) int { return min(i, 1) }, 3)
+	f.staysOffline(alone, status.CodeQuorumLost)
+	f.request(alone, &core.Request{Kind: core.RequestRecover, Plan: f.request(alone, &core.Request{Kind: core.RequestPlan}).Plan})
+	f.add(alone, 10*time.Second)
+	f.add(f.nodes[1], 10*time.Second)
+	f.Heal()
+	f.Run(time.Minute)
+	for _, n := range f.nodes {
+		if len(n.Status.Conflicts) != 1 || len(n.Log) != 2 || hasEvent(n, core.EventMerged) {
+			t.Errorf("%v has %d commands and the conflicts %v", n, len(n.Log), n.Status.Conflicts)
+		}
+	}
+}
+
+// Two old images form a quorum and accept a command. When a peer recognizes them, they save it.
+func TestOldCopiesSaveTheirOwnWrites(t *testing.T) {
+	f := newExpecting(t, 3, true)
+	f.OldCopies = true
+	f.Run(time.Second)
+	images := []disk{*f.Disks[0], *f.Disks[1]}
+	for range 20 {
+		f.add(f.nodes[0], time.Second)
+	}
+	f.Run(time.Minute)
+	for _, n := range f.nodes {
+		f.Crash(n, false)
+	}
+	for i := range images {
+		images[i].ops, images[i].synced = slices.Clone(images[i].ops), len(images[i].ops)
+		f.Disks[i] = &images[i]
+		f.Start(i, core.Normal, 3)
+	}
+	f.add(f.nodes[0], 30*time.Second)
+	f.Run(time.Second)
+	f.Start(2, core.Normal, 3)
+	f.within(time.Minute, "the copies", func() bool {
+		return hasEvent(f.nodes[0], core.EventSaveCopy) && hasEvent(f.nodes[1], core.EventSaveCopy)
+	})
 }

@@ -62,14 +62,15 @@ const (
 
 // The flags for conflicts and old copies. v0.14 sets none of them.
 const (
-	KeepsApart    Condition = 1 << (46 + iota) // the sender's release sets the following flags, and understands Hello.Progress
-	MergesUnasked                              // the sender's history merges without an order, even if both histories have writes
-	HasWrites                                  // the sender's history is known to have writes that the receiver's history lacks
-	NoWrites                                   // it is known to have none
-	Yielded                                    // the sender's history serves no calls, because of another history
-	HasProgress                                // the hello has the field Progress
-	HoldsYourLog                               // the sender's log is known to have the last entry that the receiver has committed
-	LacksYourLog                               // it is known to lack that entry
+	KeepsApart         Condition = 1 << (46 + iota) // the sender's release sets the following flags, and understands Hello.Progress
+	MergesUnasked                                   // the sender's history merges without an order, even if both histories have writes
+	HasWrites                                       // the sender's history is known to have writes that the receiver's history lacks
+	NoWrites                                        // it is known to have none
+	Yielded                                         // the sender's history serves no calls, because of another history
+	HasProgress                                     // the hello has the field Progress
+	HoldsYourLog                                    // the sender's log is known to have the last entry that the receiver has committed
+	LacksYourLog                                    // it is known to lack that entry
+	WroteSinceRecovery                              // the sender's history has accepted commands after the recovery of either history
 )
 
 const votersShift = 56

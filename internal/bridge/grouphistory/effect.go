@@ -22,8 +22,8 @@ type EffectRecorder interface {
 type Merger[C any] interface {
 	EffectRecorder
 
-	// NewScreen returns the screen for one merge into the state machine's history. afterRecovery reports that an operator's
-	// recovery has separated the histories, or that the winner is on disk with ExpectMembers and the loser is unrelated to it.
+	// NewScreen returns the screen for one merge into the state machine's history. afterRecovery reports that the loser's
+	// commands must not change the winner's writes, as after a recovery, in a merge that an operator has ordered, or in a service.
 	// It is safe to call concurrently with Apply.
 	NewScreen(afterRecovery bool) Screen[C]
 }

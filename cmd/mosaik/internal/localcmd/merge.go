@@ -29,9 +29,9 @@ a running member of either history. The history to keep needs a quorum.
 --keep chooses the history to keep. Without it, HISTORY must be the history that this host is not
 in, and the command keeps the one that the status recommends.
 
-The merge changes nothing that the kept history has written. A collection also gets those writes
-of the other history that do not touch the same data. Members on disk save a copy of what is
-dropped, except for locks. A merge cannot be undone.
+The merge changes nothing that the kept history has written, unless a program's state machine names
+a merge policy. A collection also gets those writes of the other history that do not touch the same
+data. Members on disk save a copy of what is dropped, except for locks. A merge cannot be undone.
 
 Without --yes the command only prints what it would merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -47,10 +47,10 @@ GROUP is the name of a group or collection, or a prefix of its id. --all selects
 host that has no quorum, including mosaik.meta, which run-time collections need.
 
 Commands that only the missing voters have are lost, unless those voters return. In that case, the
-recovered history wins. By default those commands are saved and reported, and a collection applies
-the ones that change no newer data. If the old log is compacted, both sides report a conflict,
-except for locks, and the old hosts stay offline. To avoid all that, start the old hosts with empty
-directories.
+recovered history wins if it has writes. By default those commands are then saved and reported, and
+a collection applies the ones that change no newer data. If the old log is compacted, both sides
+report a conflict, except for locks, and the old hosts stay offline. To avoid all that, start the
+old hosts with empty directories.
 
 The old history wins instead if it had a quorum at the time of the recovery and one of its members
 has run since. For other exceptions, see docs/internals/histories.md#merging-two-histories.
