@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -74,7 +75,8 @@ func TestEphemeralEntriesInMerge(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0})
-		winner, loser := openCounters(t, net.Node(0)), openCounters(t, net.Node(1))
+		merge := collections.WithGroup(groups.MergeRepropose())
+		winner, loser := openCounters(t, net.Node(0), merge), openCounters(t, net.Node(1), merge)
 		kept, lost := mustOwn(t, winner, "k"), mustOwn(t, loser, "k")
 		mustOwn(t, winner, "winner")
 		mustOwn(t, loser, "loser")

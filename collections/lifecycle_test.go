@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -290,18 +291,19 @@ func TestOnceWait(t *testing.T) {
 	})
 }
 
-// Two separately bootstrapped histories merge when their nodes meet. The result has the entries of both, even if their
-// programs use different versions of the value type.
+// With a merge policy, two separately bootstrapped histories merge when their nodes meet. The result has the entries of both, even if
+// their programs use different versions of the value type.
 func TestSeparateHistoriesMerge(t *testing.T) {
 	t.Parallel()
 	type before = priceOld
 	type after = priceNew
 	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1})
-		a := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
-		b := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(2), "m"))
-		ra := mustOpen[*collections.MapReader[string, before]](t)(collections.NewMapReader[string, before](net.Node(1), "m"))
-		rb := mustOpen[*collections.MapReader[string, after]](t)(collections.NewMapReader[string, after](net.Node(3), "m"))
+		merge := collections.WithGroup(groups.MergeRepropose())
+		a := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m", merge))
+		b := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(2), "m", merge))
+		ra := mustOpen[*collections.MapReader[string, before]](t)(collections.NewMapReader[string, before](net.Node(1), "m", merge))
+		rb := mustOpen[*collections.MapReader[string, after]](t)(collections.NewMapReader[string, after](net.Node(3), "m", merge))
 		for i := range 20 {
 			mustWrite[before](t)(a.Put(t.Context(), fmt.Sprint(i), before{i}))
 			mustWrite[after](t)(b.Put(t.Context(), fmt.Sprint(100+i), after{i, "x"}))

@@ -373,7 +373,7 @@ func TestLogSnapshotAndBackup(t *testing.T) {
 	})
 }
 
-// Without ExpectMembers, two sides of a partition bootstrap the log. The merge keeps the items of both, and a reader on the
+// Without ExpectMembers, two sides of a partition bootstrap the log. MergeRepropose keeps the items of both, and a reader on the
 // losing side learns that its offsets have changed.
 func TestLogMerge(t *testing.T) {
 	t.Parallel()
@@ -383,7 +383,7 @@ func TestLogMerge(t *testing.T) {
 		var logs [2]*collections.Log[payment]
 		var seen [2]collections.Position
 		for i := range logs {
-			logs[i] = openPayments(t, net.Node(i), collections.WithGroup(groups.BootstrapAlone()))
+			logs[i] = openPayments(t, net.Node(i), collections.WithGroup(groups.BootstrapAlone(), groups.MergeRepropose()))
 			must(logs[i].Append(t.Context(), payment{N: i}))
 			seen[i], _, _ = logs[i].Resolve(t.Context(), collections.Next())
 		}

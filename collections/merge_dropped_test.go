@@ -70,20 +70,21 @@ func TestMergeReportsDroppedWrites(t *testing.T) {
 		time.Sleep(30 * time.Second) // the lease is renewed
 	}
 	none := collections.WithGroup()
+	repropose := collections.WithGroup(groups.MergeRepropose())
 	surface := collections.WithGroup(groups.MergeSurface())
-	compact := collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 1, MaxEntries: 2}))
+	compact := collections.WithGroup(groups.MergeRepropose(), groups.WithRetention(groups.Retention{Keep: 1, MaxEntries: 2}))
 	for name, tc := range map[string]struct {
 		use  use
 		opts [2]collections.Option
 		want string
 	}{
-		"puts":                           {puts, [2]collections.Option{none, none}, ""},
-		"puts behind a snapshot":         {puts, [2]collections.Option{compact, none}, ""},
-		"conditions":                     {conditionalPuts, [2]collections.Option{none, none}, "2 acknowledged writes"},
-		"conditions behind a snapshot":   {conditionalPuts, [2]collections.Option{compact, none}, "2 acknowledged writes"},
+		"puts":                           {puts, [2]collections.Option{repropose, repropose}, ""},
+		"puts behind a snapshot":         {puts, [2]collections.Option{compact, repropose}, ""},
+		"conditions":                     {conditionalPuts, [2]collections.Option{repropose, repropose}, "2 acknowledged writes"},
+		"conditions behind a snapshot":   {conditionalPuts, [2]collections.Option{compact, repropose}, "2 acknowledged writes"},
 		"conditions with compacted logs": {conditionalPuts, [2]collections.Option{compact, compact}, "5 acknowledged writes"},
-		"transactions":                   {transactions, [2]collections.Option{none, none}, "4 acknowledged writes"},
-		"jobs":                           {jobs, [2]collections.Option{none, none}, "3 acknowledged writes"},
+		"transactions":                   {transactions, [2]collections.Option{repropose, repropose}, "4 acknowledged writes"},
+		"jobs":                           {jobs, [2]collections.Option{repropose, repropose}, "3 acknowledged writes"},
 		"jobs with MergeSurface":         {jobs, [2]collections.Option{surface, surface}, "6 acknowledged writes"},
 		"lock":                           {lock, [2]collections.Option{none, none}, "1 acknowledged write"},
 	} {

@@ -126,13 +126,14 @@ func TestMergeAfterRollingRestarts(t *testing.T) {
 	t.Parallel()
 	withSim(t, 10, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1, 2, 3, 4})
+		merge := collections.WithGroup(groups.MergeRepropose())
 		var all []*textMap
 		for prefix, first := range map[string]int{"a": 0, "b": 5} {
-			voters := openVoters(t, net, first, 5)
+			voters := openVoters(t, net, first, 5, merge)
 			putLarge(t, voters[0], prefix, 45, 1)
 			for i, old := range voters {
 				checkNoError(t, old.Close())
-				m := openReplica(t, net, first+i)
+				m := openReplica(t, net, first+i, merge)
 				net.WaitFor("the restart", func() bool { return m.Len() == 1 && m.Status().Group.Voters == 5 })
 				all = append(all, m)
 			}

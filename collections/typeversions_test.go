@@ -401,7 +401,7 @@ func TestMergeWithIncompatibleTypes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2)
 		net.Partition([]int{0}, []int{1})
-		alone := collections.WithGroup(groups.BootstrapAlone())
+		alone := collections.WithGroup(groups.BootstrapAlone(), groups.MergeRepropose())
 		first := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", alone))
 		other := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", alone))
 		want := map[string]int{}
@@ -413,9 +413,7 @@ func TestMergeWithIncompatibleTypes(t *testing.T) {
 		mustWrite[int](t)(other.Put(t.Context(), 1, 1))
 		net.Heal()
 		net.DiscoverAll(t.Context())
-		for len(first.Status().Group.Members) < 2 || first.Status().Refused == "" {
-			time.Sleep(time.Second)
-		}
+		net.WaitFor("the merge", func() bool { return len(first.Status().Group.Members) == 2 && first.Status().Refused != "" })
 		if _, err := other.Put(t.Context(), 2, 2); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("Put by the other program: %v", err)
 		}
