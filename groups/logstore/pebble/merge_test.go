@@ -260,11 +260,17 @@ func TestRemovedMemberKeepsWritesThatRecoveryLacks(t *testing.T) {
 			cl.waitInHistory(cl.groups[lagging].Status().History, removed)
 			cl.checkLines([]string{"shared", "new"}, removed, lagging)
 		},
-		`stop the nodes of that history too, and continue the copy with "mosaik store recover"`: func(_ *testing.T, cl *cluster) {
+		`stop the nodes of that history too, and continue the copy with "mosaik store recover"`: func(t *testing.T, cl *cluster) {
 			cl.net.Close(lagging)
 			cl.recoverStore(removed)
 			cl.restart(lagging)
-			cl.waitInHistory(cl.groups[removed].Status().History, lagging)
+			// The other history has a write that no recovery has given up, so the merge needs an order.
+			kept := cl.groups[removed].Status().History
+			cl.net.WaitFor("the conflict", func() bool { return slices.Contains(cl.groups[lagging].Status().Conflicts, kept) })
+			if err := cl.groups[lagging].Merge(t.Context(), kept); err != nil {
+				t.Fatal(err)
+			}
+			cl.waitInHistory(kept, lagging)
 			cl.checkLines([]string{"shared", "last"}, removed, lagging)
 			cl.checkSavedLines(lagging, 2, "new")
 		},
