@@ -27,12 +27,11 @@
 //
 // # Split brain
 //
-// The guarantees hold within one history, which is one Raft log from its bootstrap on. A group has two histories if it
-// was bootstrapped twice, by nodes that could not reach each other, or if a recovery from quorum loss forked it. When
-// the histories meet, they merge, unless that would mix two installations on disk or, by default, discard a history on
-// disk. Such a conflict waits for [Group.Merge]. By default the commands of the losing history are applied again in the
-// winning history; see [MergeRepropose], [MergeSurface] and [MergeFunc]. [ExpectMembers] prevents a second bootstrap as
-// long as no more than the expected number of members take part.
+// The guarantees hold within one history, which is one Raft log from its bootstrap on. To prevent a second history, a member
+// bootstraps a group only if it knows whom to ask; see [ExpectMembers]. A group can still have two histories, for example after
+// [BootstrapAlone] or a recovery from quorum loss. If both have writes, they are in conflict until [Group.Merge] chooses one.
+// [AvailabilityFirst], [MergeRepropose], [MergeSurface] and [MergeFunc] let them merge by themselves instead.
+// docs/operate/split-brain.md has the rules.
 //
 // # Stores and backups
 //

@@ -205,9 +205,7 @@ func WithConsensus(c Consensus) Option {
 // for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's
 // [Policy], and applies to members that have to bootstrap the group again.
 //
-// If n is 2 or more and the group is on disk, it does not merge with another such history that was bootstrapped
-// separately. The members report a conflict instead; see [Group.Merge]. Once it has writes, it wins a merge with any other
-// history that was bootstrapped separately.
+// If n is 2 or more and the group is on disk, it keeps serving calls during a conflict with another history; see [Group.Merge].
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
 		if n < 1 || n > maxMembers {
@@ -229,7 +227,7 @@ func ExpectMembers(n int) Option {
 //   - This member's store belonged to the group before the member was removed. The option discards its copy of the data.
 //
 // Use the option for a single start, when you know that those peers have no data that you need. If the group does
-// exist, the result is a second history; see [Group.Divergences]. BootstrapAlone does not replace the votes that
+// exist, the result is a second history; see [Group.Merge]. BootstrapAlone does not replace the votes that
 // [ExpectMembers] requires.
 func BootstrapAlone() Option {
 	return func(o *options) error {
