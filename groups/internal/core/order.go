@@ -81,7 +81,8 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	_, keepLed := c.reachableLeader()
 	other, otherLed := c.r.merger.leaderOf(q.History)
 	if q.Keep == q.History {
-		m.Keep, m.Drop, keepLed = m.Drop, m.Keep, otherLed
+		m.Keep, m.Drop = m.Drop, m.Keep
+		keepLed = otherLed
 	}
 	isFrozen := func(p *peer) bool { return p.announcesHistory(q.History) && p.hello.Frozen }
 	if keepLed && (c.mergeState.Phase == genesis.Frozen || len(c.bondedIf(isFrozen)) > 0) {

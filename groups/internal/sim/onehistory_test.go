@@ -238,7 +238,8 @@ func TestRemovedMemberSavesLastCopy(t *testing.T) {
 			if c.compacted {
 				f.Tune = compactEagerly
 			}
-			if f.Bugs.Core.TrustOldCopies = c.lost; c.lost {
+			if c.lost {
+				f.Bugs.Core.TrustOldCopies = true
 				for i, n := range f.nodes {
 					f.Crash(n, false)
 					f.Disks[i].seen = nil
