@@ -16,7 +16,7 @@ const maxMembers = 1 << 20
 
 // WithMembers sets the number of members that each group and collection of this node expects, unless it has its own
 // ExpectMembers option. More than half of them must be connected to bootstrap a group. Use the same number on all nodes that can
-// vote. With 1, the node bootstraps groups alone, even if it cannot reach a host that already has them.
+// vote. With 1, the node bootstraps groups alone, even if a host that it has never heard of already has them.
 //
 // The default is the value of MOSAIK_MEMBERS. Without a number, a node that can have peers on other hosts bootstraps a group only
 // after it has asked all hosts in its list of peers; see [WithPeers]. Without such a list, it only joins existing groups.

@@ -202,10 +202,11 @@ func WithConsensus(c Consensus) Option {
 // calls fail with [ErrOffline]. With n = 1, a member bootstraps alone without such a list. See docs/operate/split-brain.md.
 //
 // Start all members with the same n. If the values differ, connected members use the largest value, and no member votes
-// for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's
-// [Policy], and applies to members that have to bootstrap the group again.
+// for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's [Policy].
 //
-// If n is 2 or more and the group is on disk, it keeps serving calls during a conflict with another history; see [Group.Merge].
+// Beyond one host, a group in memory serves no calls while its absent members could bootstrap it again. Each member judges that by
+// its own n, so a rolling deploy can change it. A group on disk with an n of 2 or more keeps serving calls during a conflict with
+// another history; see [Group.Merge].
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
 		if n < 1 || n > maxMembers {
@@ -227,8 +228,8 @@ func ExpectMembers(n int) Option {
 //   - This member's store belonged to the group before the member was removed. The option discards its copy of the data.
 //
 // Use the option for a single start, when you know that those peers have no data that you need. If the group does
-// exist, the result is a second history; see [Group.Merge]. BootstrapAlone does not replace the votes that
-// [ExpectMembers] requires.
+// exist, the result is a second history; see [Group.Merge]. BootstrapAlone overrides the node's number of members,
+// but does not replace the votes that an explicit [ExpectMembers] requires.
 func BootstrapAlone() Option {
 	return func(o *options) error {
 		o.bootstrapAlone, o.local = true, append(o.local, "BootstrapAlone")

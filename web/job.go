@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	displaynames "github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
@@ -68,7 +69,7 @@ var (
 
 const (
 	minLease     = 100 * time.Millisecond // the minimum that package collections accepts
-	defaultLease = 30 * time.Second
+	defaultLease = jsoncollection.DefaultLease
 	maxLease     = time.Hour
 )
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // holder describes the current holder of a lock.
@@ -38,9 +39,7 @@ type holders struct {
 	Version collections.Version `json:"version"`
 }
 
-// lockGrace is how long a lock stays held after the lease that the client knows. It protects clients that count the lease
-// from the arrival of the response, provided that the response takes less time than this.
-const lockGrace = 2 * time.Second
+const lockGrace = jsoncollection.LeaseMargin
 
 func lockRoutes() []*route {
 	read, acquiring := []param{strongParam, timeoutParam}, []param{leaseParam, waitParam, timeoutParam}

@@ -46,7 +46,12 @@ func followRecoveryBlocked(s *site) {
 		s.check(nil, os.RemoveAll(h.dir))
 		h.start().join()
 	}
-	s.await(status.CodeRecoveryBlocked)
+	if s.disk { // the voters may only lack their volumes
+		s.await(status.CodeQuorumLost)
+		s.until("the new members", func() bool { return len(hosts[0].group.Status().Missing) == 4 })
+	} else {
+		s.await(status.CodeRecoveryBlocked)
+	}
 	hosts[0].login()
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(2, hosts[:4]...)
@@ -71,10 +76,10 @@ func followBootstrapBlocked(s *site) {
 }
 
 func followMergeBlocked(s *site) {
-	old, other := s.voters(3), s.host()
+	old, other := s.voters(3, groups.MergeRepropose()), s.host()
 	kill(old[1:]...)
 	s.sim.Isolate(other.index)
-	s.increment(1, other.join(groups.BootstrapAlone()))
+	s.increment(1, other.join(groups.BootstrapAlone(), groups.MergeRepropose()))
 	s.sim.Heal()
 	s.await(status.CodeMergeBlocked)
 	old[0].login()
@@ -155,12 +160,15 @@ func followHistoryConflict(s *site) {
 	}
 	s.increment(1, hosts[:2]...)
 	s.increment(1, hosts[2:]...)
+	s.increment(2, hosts[2:]...)
 	s.sim.Heal()
 	s.await(status.CodeHistoryConflict)
 	s.until("the conflict on the first host", func() bool { return len(hosts[0].group.Status().Conflicts) > 0 })
 	hosts[0].login()
-	s.run("merged", "merge NETWORK --yes", hosts[2].group.Status().History)
-	s.increment(3, hosts...)
+	own, other := hosts[0].group.Status().History, hosts[2].group.Status().History
+	s.fail("is neither", "merge NETWORK --yes --keep 0123456789", other)
+	s.run("keeping "+own, "merge NETWORK --yes", other, "--keep", own) // the status recommends the other
+	s.increment(2, hosts...)
 }
 
 // Two of three stores are replaced with old copies, which then commit other entries in later terms.

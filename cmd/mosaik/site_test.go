@@ -213,9 +213,9 @@ func (h *siteHost) join(opts ...groups.Option) *siteHost {
 }
 
 // voters starts n voters, whose counter is 1.
-func (s *site) voters(n int) (hosts []*siteHost) {
+func (s *site) voters(n int, opts ...groups.Option) (hosts []*siteHost) {
 	for range n {
-		hosts = append(hosts, s.host().join(groups.ExpectMembers(n)))
+		hosts = append(hosts, s.host().join(append(opts, groups.ExpectMembers(n))...))
 	}
 	s.until("the votes", func() bool { return hosts[0].group.Status().Voters == n })
 	s.increment(1, hosts...)

@@ -109,6 +109,7 @@ func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
 						p.delete("carts")
 						p.create("carts")
 					}
+					p.put("carts", "new")
 				})
 				if !older[0].has("carts", "old") {
 					f.Fatal("the older copy is lost")

@@ -109,6 +109,7 @@ func TestOlderHistoryStaysReady(t *testing.T) {
 		f.partition(old, fresh)
 		f.start(fresh...)
 		f.serves("stock", false, fresh...)
+		fresh[0].put("stock", "new") // otherwise they join the older history
 		f.fabric.Heal()
 		f.wait("the older history", func() bool { return !slices.ContainsFunc(fresh, func(p *pod) bool { return p.whyNotReady() == nil }) })
 		time.Sleep(time.Minute)
@@ -127,6 +128,7 @@ func TestSeparateInstallationsStayReady(t *testing.T) {
 		f.ready(staging[:2]...)
 		f.start(staging[2]) // completes the provisional history
 		f.ready(staging...)
+		staging[0].put("stock", "new")
 		time.Sleep(5 * time.Second)
 		stop(staging[0])
 		staging[0].seeds = append(staging[0].seeds, prod[0].addr)
@@ -168,6 +170,7 @@ func TestJoiningDoesNotMakeHistoryProvisional(t *testing.T) {
 		}
 		f.start(staging[:3]...)
 		f.ready(staging[:3]...)
+		staging[0].put("stock", "new")
 		time.Sleep(5 * time.Second)
 		staging[3].seeds = append(staging[3].seeds, prod[0].addr)
 		f.partition(prod, staging)
@@ -189,6 +192,7 @@ func TestOlderHistoryOfOtherHostsIsOnlyConflict(t *testing.T) {
 		}
 		f.start(staging...)
 		f.ready(staging...)
+		staging[0].put("stock", "new")
 		must(0, prod[0].net.Discovery().SyncWith(f.Context(), staging[0].net.Addr()))(f.T)
 		f.wait("the conflict", func() bool { return len(staging[0].group("stock").Conflicts) > 0 })
 		time.Sleep(10 * time.Second)

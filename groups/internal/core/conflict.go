@@ -35,8 +35,9 @@ type Conflict struct {
 	// Discards is the history whose compacted log is the only cause of the conflict, or zero.
 	Discards HistoryID
 	// Keep is the history that a merge keeps unless the operator chooses. It is zero on an unjoined member.
-	Keep HistoryID
-	Led  bool // Keep has a leader, which a merge needs
+	Keep     HistoryID
+	Led      bool // Keep has a leader, which a merge needs
+	OneSided bool // only Keep has writes
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -132,8 +133,13 @@ func (c *conflictDetector) conflictsWith(p *peer) bool {
 		return false
 	}
 	loser, winner := c.r.merger.ownWrites(p.hello), c.r.merger.peerWrites(p)
+	winnerLed := !p.hello.Leader.IsZero()
 	if x := c.r.merger.rivalOf(p); x.Local.Outranks(x.Side) {
 		loser, winner = winner, loser
+		winnerLed = c.lead != 0
+	}
+	if loser == wire.NoWrites { // it would join, but must not serve its empty state while the winner cannot admit it
+		return winner == wire.HasWrites && !winnerLed
 	}
 	return loser == wire.HasWrites && winner != 0 // until the winner knows that it has writes, it may become the loser
 }
@@ -149,6 +155,7 @@ func (c *conflictDetector) sidesOf(p *peer) (own, other genesis.Side) {
 	own.Voters, other.Voters = c.table.Voters(), h.Condition.Voters()
 	own.Serves = c.protected() || serves(&c.ancestry, helloAncestry(h), c.ownOrigin())
 	other.Serves = c.peerProtected(h) || serves(helloAncestry(h), &c.ancestry, c.originOf(h))
+	own.Serves, other.Serves = own.Serves && !own.Blank, other.Serves && !other.Blank
 	return own, other
 }
 
@@ -348,6 +355,7 @@ func (c *conflictDetector) describe(p *peer) Conflict {
 	if c.isAutomatic(p) && !c.isOtherInstallation(h) {
 		x.Discards, x.Older = c.discardedBy(p), false
 	}
+	x.OneSided = c.r.merger.ownWrites(h) == wire.NoWrites || c.r.merger.peerWrites(p) == wire.NoWrites
 	x.Keep, x.Led = h.HistoryID, !h.Leader.IsZero()
 	if c.prevails(p) {
 		x.Keep, x.Led = c.historyID, c.lead != 0
@@ -436,6 +444,8 @@ func ConflictCause(own *wire.Ancestry, c Conflict) string {
 		return fmt.Sprintf("history %x was restored from a backup", c.HistoryID[:5])
 	case here:
 		return "this history was restored from a backup"
+	case c.OneSided:
+		return "the history with the writes has no quorum, so the other cannot join it"
 	default:
 		return "each has writes that the other lacks"
 	}

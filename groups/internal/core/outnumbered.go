@@ -1,6 +1,8 @@
 package core
 
 import (
+	"cmp"
+
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -26,12 +28,16 @@ func (ms *membership) updateOutnumbered() {
 }
 
 // expectedMembers returns the number with which absent members would restart. That is this member's own, if it has one, because the
-// log has the number of the first start. A change by Configure overrides it.
-func (ms *membership) expectedMembers() int {
-	if ms.cfg.HasNumber && ms.policy.Expect == ms.ancestry.Policy.Expect {
-		return ms.cfg.Expect
+// log has the number of the first start.
+func (ms *membership) expectedMembers() int { return cmp.Or(int(ms.cfg.OwnNumber), ms.policy.Expect) }
+
+// adoptNumber lets a committed call of Configure replace the own number of a running member. old is the policy before the call.
+func (ms *membership) adoptNumber(old Policy) {
+	changed := (&PolicyUpdate{PartMaxVoters | PartMerge | PartAvailable, ms.policy}).Diff(old)
+	// A call that changes nothing else can only have set the number, perhaps to the value in the log.
+	if setsNumber := ms.policy.Expect != old.Expect || changed == 0; setsNumber && ms.policy.Change != old.Change && !ms.joining() {
+		ms.cfg.OwnNumber = int32(ms.policy.Expect)
 	}
-	return ms.policy.Expect
 }
 
 // neededMembers returns the fewest members that leave too few expected ones for another bootstrap.

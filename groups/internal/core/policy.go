@@ -175,8 +175,9 @@ func (pm *policyManager) commit(payload []byte) error {
 	if !takesEffect(&pm.mergeState, &pm.policy, &p) {
 		return nil
 	}
-	before := pm.policy.Types
+	old, before := pm.policy, pm.policy.Types
 	pm.policy = p
+	pm.adoptNumber(old)
 	if err := pm.onTypesCommitted(before); err != nil {
 		return err
 	}

@@ -90,6 +90,8 @@ func (s Side) Outranks(o Side) bool {
 // has Serves.
 func (s Side) Prevails(o Side) bool {
 	switch {
+	case s.Blank != o.Blank:
+		return o.Blank
 	case s.Serves != o.Serves:
 		return s.Serves
 	case s.Serves:

@@ -76,10 +76,11 @@ func (s *Service) askListed(p agent.ListedPeer, since time.Duration) (r rollCall
 
 // HeldGroups returns the groups that the node has open or in a store, with which it responds to a roll call.
 func (s *Service) HeldGroups() ([]id.ID, error) {
+	// A stored group that opens meanwhile must be in one of the two lists, so the open groups are read last.
+	stored, err := s.listStored(s.allGroups(), false)
 	s.mu.Lock()
 	held := slices.Collect(maps.Keys(s.groups))
 	s.mu.Unlock()
-	stored, err := s.listStored(s.allGroups(), false)
 	for _, g := range stored {
 		held = append(held, g.ID)
 	}

@@ -144,7 +144,7 @@ func TestOutnumberedHistoryServesNoCalls(t *testing.T) {
 	})
 	t.Run("a member with a lower number takes over", func(t *testing.T) {
 		f, n := alone(t)
-		f.Tune = func(c *core.Config) { c.HasNumber = true }
+		f.Tune = func(c *core.Config) { c.OwnNumber = int32(c.Expect) }
 		added := f.Start(1, core.Normal, 1)
 		f.add(added, 10*time.Second)
 		f.leave(n)
@@ -152,11 +152,13 @@ func TestOutnumberedHistoryServesNoCalls(t *testing.T) {
 	})
 	t.Run("the number was raised after the bootstrap", func(t *testing.T) {
 		f := newExpecting(t, 1, false)
-		f.Tune = func(c *core.Config) { c.HasNumber = true }
+		f.Tune = func(c *core.Config) { c.OwnNumber = int32(c.Expect) }
 		added := f.Start(1, core.Normal, 3)
 		f.add(added, 10*time.Second)
 		f.leave(f.nodes[0])
 		f.staysOffline(added, status.CodeTooFewMembers)
+		f.request(added, &core.Request{Kind: core.RequestPolicy, Update: core.PolicyUpdate{Parts: core.PartExpect, Policy: core.Policy{Expect: 1}}})
+		f.add(added, time.Second)
 	})
 	t.Run("a recovery covers only the members that were lost", func(t *testing.T) {
 		f := newExpecting(t, 3, false)
@@ -314,4 +316,22 @@ func TestOldCopiesSaveTheirOwnWrites(t *testing.T) {
 	f.within(time.Minute, "the copies", func() bool {
 		return hasEvent(f.nodes[0], core.EventSaveCopy) && hasEvent(f.nodes[1], core.EventSaveCopy)
 	})
+}
+
+// New hosts have started the group again, and meet the last host with the data before their first write. They wait for its recovery.
+func TestEmptyHistoryWaitsForQuorum(t *testing.T) {
+	f := newExpecting(t, 3, true)
+	f.Run(time.Second)
+	f.partition(func(i int) int { return min(i, 1) }, 5)
+	for i := 1; i < 3; i++ {
+		f.Crash(f.nodes[i], false)
+		f.Disks[i+2] = f.newDisk()
+		f.Start(i+2, core.Normal, 3)
+	}
+	old, added := f.nodes[0], f.nodes[3]
+	f.within(time.Minute, "a second history", func() bool { return added.Status != nil && added.Status.Online })
+	f.Heal()
+	f.staysOffline(added, status.CodeHistoryConflict)
+	f.request(old, &core.Request{Kind: core.RequestRecover, Plan: f.request(old, &core.Request{Kind: core.RequestPlan}).Plan})
+	f.within(time.Minute, "the data", func() bool { return added.Status.Online && len(added.Log) == 1 })
 }

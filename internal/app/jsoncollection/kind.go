@@ -2,6 +2,7 @@ package jsoncollection
 
 import (
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -51,9 +52,19 @@ func KindNames() (names []string) {
 // HasQuota reports whether [collections.Quota] applies.
 func (k *Kind) HasQuota() bool { return !k.IsLock && k != Logs }
 
-// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are.
+const (
+	// DefaultLease is the lease of an HTTP request that names none.
+	DefaultLease = 30 * time.Second
+	// LeaseMargin is how long a lock stays held after the lease that the client knows. It protects clients that count the lease
+	// from the arrival of the response, provided that the response takes less time than this.
+	LeaseMargin = 2 * time.Second
+)
+
+// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are. Their lease time makes the
+// lock outwait a forgotten HTTP client, even if the next caller has a shorter lease.
 func observing(open Opener) Opener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
+		opts = append([]collections.Option{collections.LeaseTime(DefaultLease + LeaseMargin)}, opts...)
 		if !clientopt.NeedsReplica(opts) {
 			opts = append([]collections.Option{collections.Observer()}, opts...)
 		}

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -65,8 +66,8 @@ the order of their requests. Put -- before a command that has flags:
 
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
-Beyond one host, the command creates a lock only if $MOSAIK_MEMBERS is set, or if --peer lists all
-hosts. To share a lock between hosts, keep it on nodes with "mosaik node --lock".
+To share a lock between hosts, keep it on nodes with "mosaik node --lock". Beyond one host, the
+command creates a lock only with $MOSAIK_MEMBERS, and a new lock first waits for one --lease.
 
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
 resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
@@ -172,8 +173,13 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 			lease, _, err := lock.tryAcquire(waitCtx)
 			return lease, err
 		default:
-			defer reportOutage(waitCtx, cmd, lock)()
-			return lock.acquire(waitCtx)
+			ctx, stop := watchOutage(waitCtx, cmd, lock)
+			defer stop()
+			lease, err := lock.acquire(ctx)
+			if cause := context.Cause(ctx); err != nil && errors.Is(cause, errNoLock) {
+				err = cause
+			}
+			return lease, err
 		}
 	}
 	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
@@ -206,25 +212,35 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 // outageCheckInterval is how often a waiting command checks whether its lock is offline.
 const outageCheckInterval = 10 * time.Second
 
-// reportOutage prints the reason once if it finds the lock offline, until stop is called.
-func reportOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
+// errNoLock ends the wait of a command that has found no lock and may not create one.
+var errNoLock = errors.New("the lock does not exist")
+
+// watchOutage prints the reason once if it finds the lock offline, until stop is called. It cancels the returned context instead if
+// the command may not create the lock, because a cron job would otherwise hang.
+func watchOutage(parent context.Context, cmd *cobra.Command, lock *locker) (ctx context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(parent)
+	onlyJoins := func(g status.Group) bool { return g.Code == status.CodeMembersUnknown }
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		reported := false
 		for checks := time.Tick(outageCheckInterval); ; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-checks:
 			}
-			if online, reason := lock.state(); !online {
+			switch online, reason := lock.state(); {
+			case online:
+			case slices.ContainsFunc(lock.net.Status().Groups, onlyJoins):
+				cancel(fmt.Errorf("%w: %s", errNoLock, reason))
+			case !reported:
+				reported = true
 				cmd.PrintErrf("mosaik: waiting: %s\n", reason)
-				return
 			}
 		}
 	})
-	return func() {
-		cancel()
+	return ctx, func() {
+		cancel(nil)
 		wg.Wait()
 	}
 }
