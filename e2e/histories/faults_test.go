@@ -254,11 +254,7 @@ func (r *run) mount() {
 	r.changeDisks(filter(r.servers, func(h *host) bool { return !r.isMounted(h) }), func(h *host) {
 		v := r.unmounted[h]
 		delete(r.unmounted, h)
-		standIn := r.attach(h, v, "its volume back")
-		if standIn.key == v.key {
-			r.oracle.outdate(v.data, standIn.data)
-		}
-		r.oracle.destroy(standIn.data)
+		r.oracle.remount(v.data, r.attach(h, v, "its volume back").data)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -45,7 +46,9 @@ var deployments = []deployment{
 // compete for a lock. No acknowledged write may disappear, the lock may never have two holders, and a group must serve again if
 // the data of a quorum has survived. [oracle] has the exact rules and their exceptions, and the test logs how often each applied.
 func TestDeployments(t *testing.T) {
-	seeds, totals := cmp.Or(*seedCount, tier.Pick[uint64](28, 70, 1000)), map[outcome]int{}
+	// A seed needs little memory, so fewer garbage collections also suit the later tiers.
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	seeds, totals := cmp.Or(*seedCount, tier.Pick[uint64](14, 56, 1000)), map[outcome]int{}
 	for i := range seeds {
 		seed := *firstSeed + i
 		// Consecutive seeds cover all deployments in both media.

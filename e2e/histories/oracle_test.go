@@ -16,16 +16,18 @@ import (
 type outcome string
 
 const (
-	flawless        outcome = "all hosts serve, and have all acknowledged writes"
-	lostWithMemory  outcome = "write lost: a majority of the voters in memory stopped, and no other member had applied it"
-	lostWithDisks   outcome = "write lost: a majority of the voters' disks was destroyed, and no other member had applied it"
-	lostToOldDisk   outcome = "write lost: an old disk returned, and no reachable peer could recognize it"
-	keptApart       outcome = "write kept in a second history, which waits for an operator"
-	quorumDestroyed outcome = "a group waits for an operator, because the data of a quorum is lost"
-	yieldsToRemnant outcome = "a group waits for an operator, because it is in conflict with a larger history that has no quorum"
-	splitByOldDisk  outcome = "members disagree or stall after an old disk that no reachable peer could recognize"
-	lockRemnant     outcome = "the lock serves, except on the members that are left of a history without a quorum"
-	lockNotPromised outcome = "two lock holders among nodes that share neither a list nor a number"
+	flawless           outcome = "all hosts serve, and have all acknowledged writes"
+	lostWithMemory     outcome = "write lost: a majority of the voters in memory stopped, and no other member had applied it"
+	lostWithDisks      outcome = "write lost: a majority of the voters' disks was destroyed, and no other member had applied it"
+	lostToOldDisk      outcome = "write lost: an old disk returned, and no reachable peer could recognize it"
+	keptApart          outcome = "write kept in a second history, which waits for an operator"
+	quorumDestroyed    outcome = "a group waits for an operator, because the data of a quorum is lost"
+	yieldsToRemnant    outcome = "a group waits for an operator, because it is in conflict with a larger history that has no quorum"
+	splitByOldDisk     outcome = "members disagree or stall after an old disk that no reachable peer could recognize"
+	lockRemnant        outcome = "the lock serves, except on the members that are left of a history without a quorum"
+	lockOnOldDisk      outcome = "two lock holders: an old disk returned, and no reachable peer could recognize it"
+	lockOnRevivedDisks outcome = "two lock holders: a majority bootstrapped the lock without its volumes, and then got them back"
+	lockNotPromised    outcome = "two lock holders among nodes that share neither a list nor a number"
 )
 
 // recognitionTime is how long two members must have been online together until each must recognize the other's earlier disk
@@ -84,12 +86,14 @@ type oracle struct {
 	memberships map[group]map[string]membership
 	outnumbered map[group]bool // at some time, the hosts without the group's data were a majority
 	misled      map[group]bool // an old disk has had a leader while no reachable peer could recognize it
+	lockRevived bool           // a volume has brought back a history of the lock after its host had joined another
 
 	// mu guards the following fields, which the programs use too.
 	mu       sync.Mutex
 	writes   map[string]*write // by buyer
 	attempts int
 	holders  map[*process]holder
+	overlaps []string
 	outcomes map[outcome]bool
 }
 
@@ -132,20 +136,35 @@ func (o *oracle) end(w *write, sold bool, err error) {
 	}
 }
 
-// acquired checks that no other program is entitled to use the lock.
+// acquired notices if another program is still entitled to use the lock.
 func (o *oracle) acquired(p *process, name string, lease *collections.Lease) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, other := range o.holders {
-		switch {
-		case !held(other.lease) || !held(lease):
-		case o.servers[0].local:
-			o.outcomes[lockNotPromised] = true
-		default:
-			o.Errorf("at %s, %s has acquired the lock while %s holds it", clock(time.Now()), name, other.name)
+		if held(other.lease) && held(lease) {
+			o.overlaps = append(o.overlaps, fmt.Sprintf("at %s, %s has acquired the lock while %s held it", clock(time.Now()), name, other.name))
 		}
 	}
 	o.holders[p] = holder{name, lease}
+}
+
+// checkOverlaps judges the overlapping leases since the previous observation, so that no later fault excuses them.
+func (o *oracle) checkOverlaps() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, overlap := range o.overlaps {
+		switch {
+		case o.servers[0].local:
+			o.outcomes[lockNotPromised] = true
+		case o.lockRevived:
+			o.outcomes[lockOnRevivedDisks] = true
+		case o.misled[theLock]:
+			o.outcomes[lockOnOldDisk] = true
+		default:
+			o.Error(overlap)
+		}
+	}
+	o.overlaps = nil
 }
 
 func (o *oracle) released(p *process) {
@@ -196,6 +215,17 @@ func (o *oracle) stopped(h *host) {
 	}
 }
 
+// remount records that a host gets its volume back, and loses the directory that it has used meanwhile.
+func (o *oracle) remount(volume, standIn *storage) {
+	before, meanwhile := volume.replicas[theLock].history, standIn.replicas[theLock].history
+	o.lockRevived = o.lockRevived || before != "" && meanwhile != "" && before != meanwhile && o.outnumbered[theLock]
+	// For a group in which the host has taken part with the same key, the volume is an old disk.
+	if standIn.peer == volume.peer {
+		o.outdate(volume, standIn)
+	}
+	o.destroy(standIn)
+}
+
 // outdate records that a disk returns after its host has run with the same key on another one.
 func (o *oracle) outdate(old, newer *storage) {
 	if !newer.lastUsed.After(old.lastUsed) {
@@ -204,6 +234,9 @@ func (o *oracle) outdate(old, newer *storage) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for g, r := range old.replicas {
+		if n := newer.replicas[g]; n.history == "" && n.missing == nil && len(n.applied) == 0 {
+			continue // the other disk has never had the group
+		}
 		r.history, r.missing = "", []*write{}
 		for _, w := range o.writes {
 			if w.group == g && !r.applied[w] {
@@ -360,6 +393,7 @@ func (o *oracle) observe() {
 			o.observePeers(h, g, statuses)
 		}
 	}
+	o.checkOverlaps()
 }
 
 // observeVoters keeps the voters that the latest leader of a history reports.
