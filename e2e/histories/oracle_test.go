@@ -142,7 +142,8 @@ func (o *oracle) acquired(p *process, name string, lease *collections.Lease) {
 	defer o.mu.Unlock()
 	for _, other := range o.holders {
 		if held(other.lease) && held(lease) {
-			o.overlaps = append(o.overlaps, fmt.Sprintf("at %s, %s has acquired the lock while %s held it", clock(time.Now()), name, other.name))
+			overlap := fmt.Sprintf("at %s, %s has acquired the lock while %s held it", clock(time.Now()), name, other.name)
+			o.overlaps = append(o.overlaps, overlap)
 		}
 	}
 	o.holders[p] = holder{name, lease}
@@ -385,7 +386,7 @@ func (o *oracle) observe() {
 				o.observeState(h, g, statuses[h])
 			}
 			o.observeOldDisk(h, g, statuses[h])
-			if r := o.attached[h].replicas[g]; statuses[h].Online {
+			if r := o.attached[h].replicas[g]; statuses[h].Online || hasLeft(h, statuses[h]) {
 				r.history, r.missing = statuses[h].History, nil
 			}
 		}
@@ -393,8 +394,13 @@ func (o *oracle) observe() {
 			o.observePeers(h, g, statuses)
 		}
 	}
+	o.countEmptyHosts()
 	o.checkOverlaps()
 }
+
+// hasLeft reports whether a replica in memory is in no history, as after its removal. It has no log, and its state only serves stale
+// reads until it joins again.
+func hasLeft(h *host, s groups.Status) bool { return h.dir == "" && s.History == "" }
 
 // observeVoters keeps the voters that the latest leader of a history reports.
 func (o *oracle) observeVoters(g group, s groups.Status) {
@@ -420,6 +426,9 @@ func (o *oracle) observeVoters(g group, s groups.Status) {
 // one that is online shows that it has dropped a write.
 func (o *oracle) observeState(h *host, g group, s groups.Status) {
 	r, buyers := o.attached[h].replicas[g], h.buyers(g)
+	if hasLeft(h, s) {
+		buyers = nil
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, buyer := range buyers {
@@ -428,7 +437,7 @@ func (o *oracle) observeState(h *host, g group, s groups.Status) {
 		}
 	}
 	for w := range r.applied {
-		if s.Online && buyers[w.Seat] != w.Buyer {
+		if (s.Online || hasLeft(h, s)) && buyers[w.Seat] != w.Buyer {
 			delete(r.applied, w)
 			w.erased = !o.exists(w)
 		}

@@ -68,7 +68,8 @@ func (s *shop) run(node int, line string) (string, error) {
 // start starts a node with further flags.
 func (s *shop) start(node int, flags string) {
 	s.Helper()
-	cmd, opts := s.command(node, fmt.Sprintf("mosaik node shop --name host%d --map seats --http 127.0.0.1:0 --allow-local-users %s", node, flags))
+	const common = "--map seats --http 127.0.0.1:0 --allow-local-users"
+	cmd, opts := s.command(node, fmt.Sprintf("mosaik node shop --name host%d %s %s", node, common, flags))
 	s.nodes[node] = proctest.Start(s.T, cmd, append(opts, proctest.MergeStderr())...)
 	s.urls[node] = s.nodes[node].Expect(`url=(http://\S+)`)[1]
 }
@@ -103,6 +104,13 @@ func (s *shop) sell(node int, sales ...sale) {
 			s.Fatalf("node %d has not acknowledged %v: %d %s", node, x, code, body)
 		}
 	}
+}
+
+// has reports whether a strong read at a node finds a sale.
+func (s *shop) has(node int, x sale) bool {
+	s.Helper()
+	_, body := s.request(node, "api/maps/seats?strong&key="+x.Seat, "")
+	return strings.Contains(body, x.Buyer)
 }
 
 // wantRejected checks that a node rejects a sale with a message that contains the phrases.
@@ -146,10 +154,7 @@ func (s *shop) wantUnited(sales ...sale) {
 	})
 	for node := range 2 {
 		for _, x := range sales {
-			s.await(fmt.Sprintf("node %d has %v", node, x), func() bool {
-				_, body := s.request(node, "api/maps/seats?strong&key="+x.Seat, "")
-				return strings.Contains(body, x.Buyer)
-			})
+			s.await(fmt.Sprintf("node %d has %v", node, x), func() bool { return s.has(node, x) })
 		}
 	}
 }
@@ -178,8 +183,8 @@ func TestNodesTakeTurns(t *testing.T) {
 			// The HTTP server of the offline member passes writes to the member that serves.
 			applied := s.seats(1).Applied
 			s.sell(1, meanwhile)
-			if _, body := s.request(0, "api/maps/seats?strong&key="+meanwhile.Seat, ""); !strings.Contains(body, meanwhile.Buyer) || s.seats(1).Applied != applied {
-				t.Fatalf("the offline history has accepted a write; the other one responds with %s", body)
+			if !s.has(0, meanwhile) || s.seats(1).Applied != applied {
+				t.Fatal("the offline history has accepted a write")
 			}
 			histories := []string{s.seats(0).History, s.seats(1).History}
 			out, _ := s.run(0, "mosaik status shop") // it fails while a group is offline
@@ -253,7 +258,11 @@ func TestSuspendedProcess(t *testing.T) {
 	s.start(0, "")
 	s.sell(0, first)
 	s.nodes[0].Signal(syscall.SIGSTOP)
-	time.Sleep(6 * time.Minute)
+	select {
+	case <-s.nodes[0].Exited(): // such as by the SIGHUP for an orphaned process group
+		t.Fatalf("the suspended process has exited: %v", s.nodes[0].Wait())
+	case <-time.After(6 * time.Minute):
+	}
 
 	s.start(1, "")
 	time.Sleep(20 * time.Second) // several times BootstrapDelay
