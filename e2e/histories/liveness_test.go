@@ -25,7 +25,8 @@ func withEachSetting(t *testing.T, test func(l *lab, hosts []*host, add func() *
 			t.Setenv("MOSAIK_MEMBERS", setting.env)
 			inBothMedia(t, func(l *lab, m medium) {
 				hosts := expecting(setting.members, l.add(3, m))
-				if l.multicast = !setting.list; setting.list {
+				l.multicast = !setting.list
+				if setting.list {
 					listed(hosts)
 				}
 				test(l, hosts, func() *host { return withPeers(hosts[0].peers, expecting(setting.members, l.add(1, m)))[0] })

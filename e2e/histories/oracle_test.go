@@ -471,7 +471,8 @@ func (o *oracle) observePeers(h *host, g group, statuses map[*host]groups.Status
 		if !ok {
 			since = now
 		}
-		if together[s.Self] = since; now.Sub(since) >= recognitionTime {
+		together[s.Self] = since
+		if now.Sub(since) >= recognitionTime {
 			r.seen[s.Self] = now.Add(-recognitionTime)
 		}
 	}
