@@ -101,8 +101,8 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 // also join if they have no quorum and their logs have no additional entries.
 //
 // Recover only one node: the node whose log has the highest term and, within that term, the highest index. If several
-// nodes are recovered, or if the lost voters return, the group has several histories, which merge when they meet. The
-// commands of the lost voters are then applied again or dropped; see [Group.Recover].
+// nodes are recovered, or if the lost voters return, the group has several histories, and
+// [Group.Recover] describes what happens when they meet.
 //
 // RecoverStore also accepts a group with [StoredGroup.RecoverIfCopy]. The group keeps all its commands and starts a new
 // history, so that watchers get a reset instead of keeping changes that the copy lacks. For any other group whose Why is

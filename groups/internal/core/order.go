@@ -101,7 +101,7 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	case late && !c.reaches(q.History):
 		return fail(FailedOffline, "this member cannot reach the other history")
 	case late && keepLed:
-		return fail(FailedOffline, "the merge has not started; the leaders of both histories must be connected, and all members must run the same version of the program and of mosaik")
+		return fail(FailedOffline, "the leaders of both histories must be connected, and all members must run the same version of the program and of mosaik")
 	case late:
 		return fail(FailedOffline, "a merge needs the leader of the history to keep, and this member cannot reach one")
 	case !keepLed || !c.reaches(q.History) || c.now-q.lastAttempt < orderInterval:

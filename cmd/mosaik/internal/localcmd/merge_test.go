@@ -15,13 +15,21 @@ func TestFindConflict(t *testing.T) {
 		{mosaik.PeerID{2}, status.Group{Name: "prices", History: "cc"}},
 		{mosaik.PeerID{3}, status.Group{Name: "stock", History: "aa", Conflicts: []string{"bb"}}},
 	}
-	if h, err := findConflict(all, "bb"); err != nil || h.node != all[2].node {
-		t.Errorf("got node %v: %v", h.node, err)
+	for _, c := range []struct{ history, keep string }{{"bb", ""}, {"bb", "aa"}, {"bb", "bb"}, {"aa", "bb"}, {"aa", "aa"}} {
+		if h, other, err := findConflict(all, c.history, c.keep); err != nil || h.node != all[2].node || other != "bb" {
+			t.Errorf("%+v: got node %v and history %q: %v", c, h.node, other, err)
+		}
 	}
-	if _, err := findConflict(all, "aa"); err == nil || !strings.Contains(err.Error(), "only with bb of stock") {
-		t.Errorf("the member's own history: got %v", err)
-	}
-	if _, err := findConflict(all[:2], "bb"); err == nil || !strings.Contains(err.Error(), "no node") {
-		t.Errorf("no conflict: got %v", err)
+	for _, c := range []struct {
+		members             []localMember
+		history, keep, want string
+	}{
+		{all, "aa", "", "only with bb of stock"},
+		{all, "bb", "cc", "is neither aa nor bb"},
+		{all[:2], "bb", "", "no node"},
+	} {
+		if _, _, err := findConflict(c.members, c.history, c.keep); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("history %s, keep %q: got %v, want %q", c.history, c.keep, err, c.want)
+		}
 	}
 }
