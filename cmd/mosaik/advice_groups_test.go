@@ -166,7 +166,7 @@ func followHistoryConflict(s *site) {
 	s.until("the conflict on the first host", func() bool { return len(hosts[0].group.Status().Conflicts) > 0 })
 	hosts[0].login()
 	own, other := hosts[0].group.Status().History, hosts[2].group.Status().History
-	s.fail("is neither", "merge NETWORK --yes --keep 0123456789", other)
+	s.fail("is neither", "merge NETWORK --yes --keep 0123456789 "+other)
 	s.run("keeping "+own, "merge NETWORK --yes", other, "--keep", own) // the status recommends the other
 	s.increment(2, hosts...)
 }
