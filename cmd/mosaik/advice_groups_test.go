@@ -46,12 +46,7 @@ func followRecoveryBlocked(s *site) {
 		s.check(nil, os.RemoveAll(h.dir))
 		h.start().join()
 	}
-	if s.disk { // the voters may only lack their volumes
-		s.await(status.CodeQuorumLost)
-		s.until("the new members", func() bool { return len(hosts[0].group.Status().Missing) == 4 })
-	} else {
-		s.await(status.CodeRecoveryBlocked)
-	}
+	s.await(status.CodeRecoveryBlocked)
 	hosts[0].login()
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(2, hosts[:4]...)

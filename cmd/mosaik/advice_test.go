@@ -15,14 +15,15 @@ import (
 
 // An adviceScenario causes the state of a status code, follows its advice, and checks the result.
 type adviceScenario struct {
-	run      func(*site)
-	diskOnly bool // the state needs a store
-	realTime bool // the state needs sockets, and does not depend on a store
+	run        func(*site)
+	diskOnly   bool // the state needs a store
+	memoryOnly bool // the state does not arise with a store
+	realTime   bool // the state needs sockets, and does not depend on a store
 }
 
 var adviceScenarios = map[status.Code]adviceScenario{
 	status.CodeQuorumLost:         {run: followQuorumLost},
-	status.CodeRecoveryBlocked:    {run: followRecoveryBlocked},
+	status.CodeRecoveryBlocked:    {run: followRecoveryBlocked, memoryOnly: true},
 	status.CodeBootstrapBlocked:   {run: followBootstrapBlocked},
 	status.CodeMergeBlocked:       {run: followMergeBlocked},
 	status.CodeHistoryUnreachable: {run: followHistoryUnreachable},
@@ -69,7 +70,7 @@ func TestAdvice(t *testing.T) {
 			t.Errorf("%s: the advice names a command: %v; the code has a scenario: %v", code, named, found)
 		}
 		for mode, disk := range map[string]bool{"memory": false, "disk": true} {
-			if !found || scenario.diskOnly && !disk || scenario.realTime && disk {
+			if !found || scenario.diskOnly && !disk || (scenario.realTime || scenario.memoryOnly) && disk {
 				continue
 			}
 			t.Run(row[1]+"/"+mode, func(t *testing.T) {

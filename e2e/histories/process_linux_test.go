@@ -180,12 +180,11 @@ func TestNodesTakeTurns(t *testing.T) {
 			s.start(0, "--data data0")
 
 			s.await("only the first node serves", func() bool { return s.seats(0).Online && s.seats(1).Code == status.CodeHistoryConflict })
-			// The HTTP server of the offline member passes writes to the member that serves.
-			applied := s.seats(1).Applied
-			s.sell(1, meanwhile)
-			if !s.has(0, meanwhile) || s.seats(1).Applied != applied {
-				t.Fatal("the offline history has accepted a write")
+			// The HTTP server of the offline member must not answer from the other history, which lacks its writes.
+			if code, body := s.trySell(1, sale{late.Seat, "another buyer"}); code != http.StatusServiceUnavailable {
+				t.Fatalf("the offline node has responded with %d: %s", code, body)
 			}
+			s.sell(0, meanwhile)
 			histories := []string{s.seats(0).History, s.seats(1).History}
 			out, _ := s.run(0, "mosaik status shop") // it fails while a group is offline
 			printed := printedMerge.FindStringSubmatch(out)

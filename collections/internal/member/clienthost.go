@@ -113,7 +113,7 @@ func (i *instance) stopServing() {
 func newClientHost(owner *member) *clientHost {
 	h := &clientHost{owner: owner, proxies: make(map[uint64]*proxy)}
 	i := owner.instance
-	h.status.Store(&remote.Health{State: h.readState()})
+	h.status.Store(new(h.readHealth()))
 	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.Node.Disc, i.Access, i.Node.Logger), h.serve, func() remote.State {
 		s := h.Health().State
 		s.Time, s.Delay = max(owner.Now(), 0), owner.Delay()
@@ -123,14 +123,15 @@ func newClientHost(owner *member) *clientHost {
 	return h
 }
 
-func (h *clientHost) readState() remote.State {
+func (h *clientHost) readHealth() remote.Health {
 	s := h.owner.group.Status()
 	if s.Online && s.Lagging {
 		s.Reason = remote.ReasonLagging
 	}
-	return remote.State{
+	state := remote.State{
 		Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0), Restore: restorePointOf(s.History, s.Lineage),
 	}
+	return remote.Health{State: state, InConflict: !s.Online && s.History != "" && len(s.Conflicts) > 0}
 }
 
 // Health returns the state of the replica, without the group's time.
@@ -166,7 +167,7 @@ func (h *clientHost) run() {
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return
 		}
-		h.setHealth(remote.Health{State: h.readState()})
+		h.setHealth(h.readHealth())
 		h.endpoint.Announce()
 	}
 }

@@ -55,6 +55,8 @@ type Health struct {
 	Silent, Stalled bool
 	// Progressed reports whether a Quorum call has finished.
 	Progressed bool
+	// InConflict reports that the replica is offline beside another history. It is set only for a replica on the client's node.
+	InConflict bool
 }
 
 // Session is the connection of one client to one member. It is safe for concurrent use.

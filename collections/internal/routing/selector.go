@@ -181,6 +181,13 @@ func (r *selector) choose(now time.Time) {
 	if bestFitness == unusable {
 		best = nil
 	}
+	// The other members may have another history, which would contradict the writes that this node has acknowledged.
+	if r.local != nil && r.local.Health().InConflict {
+		best = r.local
+		if r.current != nil && r.current.Local == r.local.Local {
+			best = r.current
+		}
+	}
 	if best != r.current {
 		r.switchTo(best)
 	}

@@ -59,6 +59,6 @@ func (ms *membership) presentMembers() (n int) {
 // outnumberedReason explains why an outnumbered history is offline.
 func (ms *membership) outnumberedReason() reason.Reason {
 	return reason.Newf(status.CodeTooFewMembers, "only %d of %d expected members are present, and the others could start the group a "+
-		"second time because it is in memory; start %d more, with a lower number of members if the group should stay smaller",
+		"second time because it is in memory; start %d more; to stay smaller, replace all members with ones that have a lower number",
 		ms.presentMembers(), ms.expectedMembers(), ms.neededMembers()-ms.presentMembers())
 }

@@ -80,8 +80,13 @@ func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
 	if keep == drop {
 		drop = HistoryName(s.HistoryID)
 	}
+	network := diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK"))
+	if c.OneSided {
+		return fmt.Sprintf(`; start the missing members of %s, or run "mosaik recover %s --all" on a host that has it; `+
+			"%s has no writes, and then joins it", keep, network, drop)
+	}
 	text := fmt.Sprintf(`; to keep %s and save a copy of %s, run "mosaik merge %s %[2]s --keep %[1]s --yes"`,
-		keep, drop, diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")))
+		keep, drop, network)
 	if !c.Led {
 		text += fmt.Sprintf(" once %s has a quorum or is recovered", keep)
 	}

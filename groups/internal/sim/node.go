@@ -373,7 +373,7 @@ func (n *Node) flush() {
 			n.saveCopy(&x)
 		}
 		if x.Kind == core.EventOldCopy && !n.w.OldCopies {
-			panic(fmt.Sprintf("%v at %v, seed %d: taken for an old copy: %s", n, n.w.now, n.w.seed, x.Reason))
+			n.Fatal = fmt.Errorf("taken for an old copy: %s", x.Reason)
 		}
 	}
 	for _, a := range out.Responses {

@@ -66,8 +66,9 @@ the order of their requests. Put -- before a command that has flags:
 
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
-To share a lock between hosts, keep it on nodes with "mosaik node --lock". Beyond one host, the
-command creates a lock only with $MOSAIK_MEMBERS, and a new lock first waits for one --lease.
+To share a lock between hosts, keep it on "mosaik node --lock NAME --members 3 --data DIR".
+Beyond one host, the command creates a lock only with $MOSAIK_MEMBERS. A new lock in memory first
+grants nothing for one --lease, or for 32 s on such nodes, and --try waits for that too.
 
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
 resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
