@@ -43,14 +43,16 @@ func (gs *groupStore) writeSeenAsync(seen []core.SeenStore) {
 		return
 	}
 	gs.g.svc.background(func() {
-		gs.noteMu.Lock()
-		defer gs.noteMu.Unlock()
-		note, err := json.Marshal(gs.unwrittenSeen.Swap(nil))
-		if err == nil {
-			err = saveNote(gs.g.cfg.Storage, seenStoresKey(gs.storedAs), note)
-		}
-		if err != nil {
-			gs.g.log.Info("cannot write the progress of the other members to the store", "err", err)
+		for done := false; !done; {
+			latest := gs.unwrittenSeen.Load()
+			note, err := json.Marshal(latest)
+			if err == nil {
+				err = saveNote(gs.g.cfg.Storage, seenStoresKey(gs.storedAs), note)
+			}
+			if err != nil {
+				gs.g.log.Info("cannot write the progress of the other members to the store", "err", err)
+			}
+			done = gs.unwrittenSeen.CompareAndSwap(latest, nil)
 		}
 	})
 }

@@ -79,7 +79,7 @@ type groupStore struct {
 	noteDirty atomic.Bool          // a goroutine is about to write note
 	idChanged atomic.Bool          // the group's ID has changed, and it has not been online since
 
-	unwrittenSeen atomic.Pointer[[]core.SeenStore] // the list that a goroutine is about to write, or nil
+	unwrittenSeen atomic.Pointer[[]core.SeenStore] // the latest list while a goroutine is writing, or nil
 }
 
 // closeLog closes the log. The engine must have stopped.
