@@ -57,7 +57,7 @@ func (mg *merger) hasAppliedAll() bool { return mg.effectsKnown() && !mg.replayi
 // isUnused reports whether this history is known to hold no data. A new service must not discard the history that it is about to join.
 func (mg *merger) isUnused() bool { return !mg.hasAppliedWrites() && mg.hasAppliedAll() }
 
-// ownWrites returns wire.HasWrites if this history has writes that the history of a peer lacks, wire.NoWrites if it has none, and
+// ownWrites returns wire.HasWrites if this history may have writes that the history of a peer lacks, wire.NoWrites if it has none, and
 // zero if this member cannot tell yet.
 func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
 	theirs, seed := helloAncestry(h), wire.SeedOf(mg.ancestry.Parents)
@@ -70,8 +70,10 @@ func (mg *merger) ownWrites(h *wire.Hello) wire.Condition {
 	if mg.sharesDoubtfulCommands(theirs) {
 		shared = 0
 	}
+	// Without a quorum, this member cannot know what the disks of the others hold.
+	uncertain := mg.table.Durable() && mg.r.recoverer.electionOverdue() && !mg.related(h, mg.historyID, mg.ancestry.Parents)
 	switch {
-	case ownSeed || mg.hasWritesAfter(shared):
+	case ownSeed || uncertain || mg.hasWritesAfter(shared):
 		return wire.HasWrites
 	case mg.hasAppliedAll() && !mg.joining():
 		return wire.NoWrites

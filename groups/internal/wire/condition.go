@@ -64,7 +64,7 @@ const (
 const (
 	KeepsApart         Condition = 1 << (46 + iota) // the sender's release sets the following flags, and understands Hello.Progress
 	MergesUnasked                                   // the sender's history merges without an order, even if both histories have writes
-	HasWrites                                       // the sender's history is known to have writes that the receiver's history lacks
+	HasWrites                                       // the sender's history has, or may have, writes that the receiver's history lacks
 	NoWrites                                        // it is known to have none
 	Yielded                                         // the sender's history serves no calls, because of another history
 	HasProgress                                     // the hello has the field Progress
