@@ -69,10 +69,8 @@ type GracePeriod string
 
 func (e GracePeriod) Error() string { return string(e) }
 
-// Is reports whether the error matches target.
-func (GracePeriod) Is(target error) bool {
-	return target == ErrGracePeriod || errors.Is(groups.ErrOverloaded, target)
-}
+// Unwrap returns the errors that it matches.
+func (GracePeriod) Unwrap() []error { return []error{ErrGracePeriod, groups.ErrOverloaded} }
 
 // ErrStopped ends a stream whose consumer has stopped.
 var ErrStopped = errors.New("the consumer has stopped")
