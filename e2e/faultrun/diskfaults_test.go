@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -123,17 +125,24 @@ func corruptLog(how int) func(fi *faultInjector, ctx context.Context, rng *rand.
 }
 
 // startAfterDataLoss starts a node that has lost acknowledged data, once the other nodes have caught up. If the node
-// detects the loss, it is restarted with an empty disk.
+// fails because of the loss, it is restarted with an empty disk.
 func (fi *faultInjector) startAfterDataLoss(ctx context.Context, n *node, what string) error {
 	if err := fi.awaitOthersCaughtUp(ctx, n.index); err != nil {
 		return errors.Join(err, n.start())
 	}
+	rejoins := func() int {
+		log, _ := os.ReadFile(filepath.Join(fi.c.artifactDir, fmt.Sprintf("node%d.log", n.index))) // start reports an unusable file
+		return strings.Count(string(log), "store is an old copy")
+	}
+	before := rejoins()
 	err := n.start()
 	outcome := ", not detected"
 	if errors.Is(err, errCorrupt) {
 		outcome = ", detected by the store"
 	} else if err == nil && !fi.awaitHealthyOrCorrupt(ctx, n) {
 		outcome, err = ", detected by a group", errCorrupt
+	} else if rejoins() > before {
+		outcome = ", detected by a peer"
 	}
 	if errors.Is(err, errCorrupt) {
 		n.kill()

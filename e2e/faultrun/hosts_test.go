@@ -76,7 +76,7 @@ func TestReplacedHostJoinsAsNewMember(t *testing.T) {
 	}
 }
 
-// A clone or its original detects the duplicate identity, and a group rejects a member whose store was rolled back.
+// A clone or its original detects the duplicate identity, and a member whose store was rolled back joins again.
 func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
@@ -111,7 +111,7 @@ func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 			reported += n
 		}
 	}
-	if reported != 1 || fi.count["old copy restored, detected by a group"] != 1 {
+	if reported != 1 || fi.count["old copy restored, detected by a peer"] != 1 {
 		t.Errorf("unexpected outcomes of a clone and a rollback: %v", fi.count)
 	}
 	fi.finishAndCheck(t)
