@@ -60,7 +60,7 @@ type storage struct {
 
 // replica is the part of a storage that belongs to one group.
 type replica struct {
-	history string          // in which it was last online; empty for an empty or old disk
+	history string          // in which it was last online or in conflict; empty for an empty or old disk
 	applied map[*write]bool // it may have further writes in its log
 	// missing is not nil for an old disk that has not been online yet, and lists the writes that began before it returned.
 	missing []*write
@@ -388,6 +388,8 @@ func (o *oracle) observe() {
 			o.observeOldDisk(h, g, statuses[h])
 			if r := o.attached[h].replicas[g]; statuses[h].Online || hasLeft(h, statuses[h]) {
 				r.history, r.missing = statuses[h].History, nil
+			} else if s := statuses[h]; len(s.Conflicts) > 0 && s.Committed > 0 && r.missing == nil {
+				r.history = s.History // it may have joined a history that has gone offline before the next observation
 			}
 		}
 		for _, h := range o.hosts {
