@@ -158,6 +158,25 @@ func (c *confChanger) idle() bool {
 	return !hasWork && (c.stable || c.waitsForAbsent)
 }
 
+// voterLimit returns MaxVoters, or less while members shut down. Those beyond the expected number may never return, so they give up
+// their votes. Otherwise they would count as failed voters, and the next restart could cost the quorum. Followers compute it too.
+func (c *confChanger) voterLimit() int {
+	staying, anyClosing := 0, false
+	for _, row := range c.table.All() {
+		isSelf := row.ID == c.self
+		mayBePromoted := (isSelf || c.bondedWith(row.Peer)) && c.preference(row) != member.Observer && !c.isVolatile(row)
+		if c.isClosing(row) || (isSelf && c.r.departure.isShuttingDown()) {
+			anyClosing = true
+		} else if row.Voter || mayBePromoted {
+			staying++
+		}
+	}
+	if !anyClosing {
+		return c.policy.MaxVoters
+	}
+	return min(c.policy.MaxVoters, max(staying, c.policy.Expect, minTolerantVoters))
+}
+
 // stableExceptAbsent reports whether the membership would be stable if its absent members were healthy. A learner that is
 // not caught up may be needed to replace one of them.
 func (c *confChanger) stableExceptAbsent(states []member.State) bool {
@@ -169,7 +188,7 @@ func (c *confChanger) stableExceptAbsent(states []member.State) bool {
 			return false
 		}
 	}
-	return member.Stable(states, c.policy.MaxVoters)
+	return member.Stable(states, c.voterLimit())
 }
 
 // onJoin handles a join request. New members start as learners.
@@ -264,8 +283,8 @@ func (c *confChanger) plan() {
 	c.notifyRemoved()
 	c.expireProbe()
 	states := c.r.monitor.states(0)
-	op, ok := member.Plan(states, c.policy.MaxVoters)
-	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
+	op, ok := member.Plan(states, c.voterLimit())
+	c.stable = !ok && member.Stable(states, c.voterLimit())
 	waiting := !ok && !c.stable // no change is possible now, but one may become due
 	c.waitsForAbsent = waiting && c.stableExceptAbsent(states)
 	l.yieldIfSurplus(states)

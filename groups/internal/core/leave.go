@@ -431,8 +431,8 @@ func (d *departure) awaitsSpare() bool {
 		if !ok && d.now-d.r.leaderChangedAt >= d.r.election.timeout() {
 			return false // only a leader can move the vote, and an election would have finished by now
 		}
-		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.policy.MaxVoters) {
-			return d.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
+		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.r.confChanger.voterLimit()) {
+			return d.anyVoterStaying() // the group has a voter too many, so this member is about to be demoted
 		}
 	}
 	return slices.ContainsFunc(d.table.All(), d.isSpare)

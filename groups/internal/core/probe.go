@@ -28,7 +28,7 @@ func (c *confChanger) confirmed(op member.Op) bool {
 		return true // the removal of a learner does not affect the quorum
 	}
 	if c.probe.intent == op {
-		again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters)
+		again, ok := member.Plan(c.probedStates(), c.voterLimit())
 		stillPlanned := ok && again == op // with only the members that have responded
 		// The delivery of the probe's entry shows that the leader's own disk works too.
 		if stillPlanned && c.delivered >= c.probe.entry && !c.awaitsReplacement() {

@@ -26,14 +26,14 @@ func (w *promotionWait) update(r *Replica, s *Status) time.Duration {
 	return w.deadline
 }
 
-// needsVote reports whether this member should get a vote before another member stops. A voter in memory does not return, so each
-// vacancy counts. A missing voter on disk counts only if the group tolerates no further failure.
+// needsVote reports whether this member should get a vote before another member stops: the group has too few voters to tolerate a
+// failure, or lacks a voter in memory, which does not return. A missing voter on disk counts only if the group tolerates no further failure.
 func needsVote(cfg *Config, s *Status) bool {
 	if s.Role != RoleLearner || cfg.Preference == Observer {
 		return false // it already has a vote, or will not get one
 	}
 	reachable, replacesDurable := 0, false
-	vacancy := !cfg.Durable && s.Voters < min(minTolerantVoters, s.Policy.MaxVoters)
+	vacancy := s.Voters < min(minTolerantVoters, s.Policy.MaxVoters)
 	for _, m := range s.Members {
 		switch {
 		case !m.Voter:

@@ -30,7 +30,7 @@ func (ms *membership) minVoters(n int) int {
 // yieldIfSurplus transfers leadership if the placement by zone has no vote for this member. It first waits for yieldDelay,
 // because a successor ignores the transfer until it has applied the latest configuration change.
 func (l *leaderState) yieldIfSurplus(states []member.State) {
-	if !member.LeaderIsSurplus(states, l.policy.MaxVoters) {
+	if !member.LeaderIsSurplus(states, l.r.confChanger.voterLimit()) {
 		l.surplusSince = 0
 		return
 	}
