@@ -33,6 +33,9 @@ type Key struct {
 	// unnormalized is the secret that v0.2 derived from the same strings without normalizing them. It is zero if
 	// normalization makes no difference.
 	unnormalized id.ID
+
+	// derived is set in the keys from Derive, whose groups usually have the same name.
+	derived bool
 }
 
 // RandomKey returns a new random key.
@@ -93,7 +96,7 @@ func (k Key) Changed(next Key) Key {
 	if k.IsZero() || next.IsZero() {
 		return Key{}
 	}
-	return Key{secret: next.secret, root: k.origin(), former: k.former, unnormalized: k.unnormalized}
+	return Key{secret: next.secret, root: k.origin(), former: k.former, unnormalized: k.unnormalized, derived: k.derived}
 }
 
 // isChanging reports whether k accepts two secrets, see [Key.Changing].
@@ -192,6 +195,7 @@ func (k Key) Derive(label string) Key {
 	}
 	clean := input.Text(label)
 	derived := k.derive(clean)
+	derived.derived = true
 	for _, before := range append([]Key{k}, k.Former()...) {
 		derived = derived.Formerly(before.derive(clean))
 		derived = derived.Formerly(before.derive(label)) // a store may have the group under the unnormalized label

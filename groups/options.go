@@ -169,6 +169,9 @@ type Option func(*options) error
 // WithName sets the display name of the group, which appears in this node's peer entry, in [Status] and in logs. The
 // default is the name of the state machine's type, such as Counter. The name does not affect the group id, and members
 // may use different names. All nodes of the network can read it, so it must not be the secret of the [Key].
+//
+// A member does not bootstrap a group while its store has another group of the same name that the node has not joined,
+// because a changed key or signature would hide that data. Give unrelated groups different names, or keys from [Key.Derive].
 func WithName(name string) Option {
 	return func(o *options) error {
 		if name == "" || !names.Valid(name) {
@@ -203,6 +206,7 @@ func WithConsensus(c Consensus) Option {
 //
 // Start all members with the same n. If the values differ, connected members use the largest value, and no member votes
 // for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's [Policy].
+// A voter on disk gives up its vote when it stops, if at least n and at least three members stay.
 //
 // Beyond one host, a group in memory serves no calls while its absent members could bootstrap it again. Each member judges that by
 // its own n, so a rolling deploy can change it. A group on disk with an n of 2 or more keeps serving calls during a conflict with

@@ -226,7 +226,7 @@ func followDataDamaged(s *site) {
 func followUnjoinedGroups(s *site) {
 	h := s.voters(1)[0]
 	kill(h)
-	s.check(groups.Join(h.start().net, groups.KeyFrom("other"), func() *counter { return new(counter) }))
+	s.check(groups.Join(h.start().net, groups.KeyFrom("other"), func() *counter { return new(counter) }, groups.WithName("other")))
 	s.await(status.CodeUnjoinedGroups)
 	kill(h)
 	s.run(h.group.ID().String(), "store list", h.dir)

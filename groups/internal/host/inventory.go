@@ -16,11 +16,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
-// Changing the key, the state machine signature or the validators creates a new, empty group, while the store keeps the
-// data of the old group. An inventory detects such orphaned groups.
+// Changing the key, the state machine signature or the validators changes the group ID, while the store keeps the
+// data under the old ID. An inventory detects such orphaned groups.
 
 // orphanDelay is how long an application has after its first Join to join all groups in a store. The remaining groups
-// are then reported as orphans. A group that is new to the store reports them immediately.
+// are then reported as orphans.
 const orphanDelay = 30 * time.Second
 
 // inventory lists the groups that a durable store held when the node first used it.
@@ -43,6 +43,12 @@ type inventoryEntry struct {
 
 func (e inventoryEntry) String() string {
 	return names.Label(e.note.Name, cmp.Or(e.note.ID, e.id).Short())
+}
+
+// deletedFrom reports whether the group is known to have been deleted since the inventory was made. It reads the store.
+func (e inventoryEntry) deletedFrom(store logstore.Store) bool {
+	note, err := ReadNote(store, e.id)
+	return err == nil && note != e.note && note == (Note{})
 }
 
 func (inv *inventory) markJoined(group id.ID) {
@@ -120,10 +126,8 @@ func (invs *inventories) read(store logstore.Store, l logstore.Lister) (inv *inv
 
 // lookupResult describes what a store held of a group when the node joined it.
 type lookupResult struct {
-	former  []Former         // earlier IDs under which the store may hold the group
-	first   bool             // this is the first group that the node has joined in this store
-	fresh   bool             // the store had no data of the group
-	orphans []inventoryEntry // if fresh is set, the stored groups that the node has not joined
+	former []Former // earlier IDs under which the store may hold the group
+	first  bool     // this is the first group that the node has joined in this store
 }
 
 // join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
@@ -146,13 +150,8 @@ func (invs *inventories) join(store logstore.Store, group, predecessor id.ID, fo
 		return x, nil
 	}
 	inv.markJoined(predecessor)
-	x.fresh = true
 	for _, g := range allIDs(group, x.former) {
 		inv.markJoined(g)
-		x.fresh = x.fresh && !inv.stored[g]
-	}
-	if x.fresh {
-		x.orphans = inv.orphans()
 	}
 	return x, nil
 }
@@ -165,6 +164,14 @@ func (invs *inventories) orphans(store logstore.Store) (orphans []inventoryEntry
 		return inv.orphans(), time.Since(inv.since) >= orphanDelay
 	}
 	return nil, false
+}
+
+// isOrphan reports whether the node has neither joined nor deleted an entry of a store's inventory.
+func (invs *inventories) isOrphan(store logstore.Store, e inventoryEntry) bool {
+	invs.mu.Lock()
+	joined := invs.find(store).joined[e.id]
+	invs.mu.Unlock()
+	return !joined && !e.deletedFrom(store)
 }
 
 func (invs *inventories) find(store logstore.Store) *inventory {
@@ -191,18 +198,14 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 	}
 }
 
-// orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
-// the store, and after orphanDelay otherwise.
+// orphanNote describes the stored groups that this node has not joined within orphanDelay.
 func (gs *groupStore) orphanNote() string {
 	others, delayPassed := gs.g.svc.stores.orphans(gs.g.cfg.Storage)
 	mayStillJoin := !delayPassed || gs.g.svc.node.OpeningStored.Load()
-	if len(others) == 0 || !gs.fresh && mayStillJoin {
+	if len(others) == 0 || mayStillJoin {
 		return ""
 	}
-	if !gs.fresh {
-		return "the store holds " + describeOrphans(others)
-	}
-	return "the store has no log of this group, but holds " + describeOrphans(others)
+	return "the store holds " + describeOrphans(others)
 }
 
 // describeOrphans describes groups that this node has not joined and what to do about them.

@@ -22,8 +22,7 @@ type listingStore struct {
 func (*listingStore) Durable() bool              { return true }
 func (s *listingStore) Groups() ([]id.ID, error) { return s.held, nil }
 
-// Stored groups that the application does not join are logged at every start, even if the joined group is not new. They
-// are not logged before orphanDelay.
+// Stored groups that the application does not join are logged at every start, but not before orphanDelay.
 func TestOrphanedGroupsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := id.Of("right"), id.Of("wrong")
@@ -35,7 +34,7 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 			var log bytes.Buffer
 			s := &Service{node: new(node.Node), log: slog.New(slog.NewTextHandler(&log, nil))}
 			for i, g := range c.joins {
-				if x, err := s.stores.join(store, g, id.ID{}, nil); err != nil || x.first != (i == 0) || x.fresh {
+				if x, err := s.stores.join(store, g, id.ID{}, nil); err != nil || x.first != (i == 0) {
 					t.Errorf("join %d: %+v, %v", i, x, err)
 				}
 			}

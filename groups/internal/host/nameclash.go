@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,16 +11,21 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A member that is restarted with a different secret or different validators computes a different group ID, finds no
-// group, and bootstraps an empty one. The only visible sign of that mistake is a name clash: a group with the same name
-// and a different ID. Name clashes can be intentional, so they normally cause only a warning. A clash blocks the
-// bootstrap while the member's key is being changed, because such a key implies that the group exists.
+// A member that is restarted with another key, signature or validator computes another group ID, and finds no group. The only
+// visible sign of that mistake is a name clash: a group with the same name and another ID. A clash with the node's own store
+// blocks the bootstrap. A peer's group may have no data, or belong to another program, so such a clash causes only a warning,
+// unless the member's key is being changed, which implies that the group exists.
 
 // clashWarningTTL is how long the status includes the warning about a name clash.
 const clashWarningTTL = time.Hour
 
 const nameClashAdvice = "members need the same key and state machine signature; " +
 	"if its secret or ticket validators were changed, pass the original values to CreatedWith"
+
+const namesakeAdvice = "to keep the data, restore the earlier key, signature, secret and ticket validators, " +
+	"or pass the original secret and validators to CreatedWith, or the earlier state machine to Predecessor; " +
+	"for a separate group, choose another name, in Go with groups.WithName; " +
+	"to discard the data, stop the node and run mosaik store delete"
 
 // nameClash is a group that has the same name as a local group, and that a peer has joined but this node has not.
 type nameClash struct {
@@ -171,21 +177,33 @@ func (l *loop) checkNameClash(now time.Duration) {
 	}
 }
 
-// nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an
-// empty string.
+// nameClashObstacle returns the reason why this member must not bootstrap the group, or an empty string.
 func (l *loop) nameClashObstacle() string {
-	if !l.cfg.Named || !l.cfg.KeyChanging || l.seedPending {
+	if l.seedPending {
+		return "" // the group does not start empty
+	}
+	// The application may have joined or deleted a stored group since the last tick.
+	for len(l.namesakes) > 0 && !l.svc.stores.isOrphan(l.cfg.Storage, l.namesakes[0]) {
+		l.namesakes = l.namesakes[1:]
+	}
+	if len(l.namesakes) > 0 {
+		return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s",
+			l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice)
+	}
+	if !l.cfg.Named || !l.cfg.KeyChanging {
 		return ""
 	}
-	const changing = "the secret is being changed, but "
 	if x, ok := l.findNameClash(); ok {
-		return changing + l.describeNameClash(x) + ": " + nameClashAdvice
-	}
-	stored, _ := l.svc.stores.orphans(l.cfg.Storage)
-	for _, h := range stored {
-		if h.note.Name == l.cfg.Name {
-			return fmt.Sprintf("%sthe store has %s, and the group id here is %s: %s", changing, h, l.cfg.ID.Short(), nameClashAdvice)
-		}
+		return "the secret is being changed, but " + l.describeNameClash(x) + ": " + nameClashAdvice
 	}
 	return ""
+}
+
+// storedNamesakes returns the stored groups that have the name of a group, and that this node has not joined.
+func (s *Service) storedNamesakes(cfg *GroupConfig) []inventoryEntry {
+	if cfg.SharesName {
+		return nil
+	}
+	orphans, _ := s.stores.orphans(cfg.Storage)
+	return slices.Clone(slices.DeleteFunc(orphans, func(e inventoryEntry) bool { return e.note.Name != cfg.Name }))
 }

@@ -66,7 +66,6 @@ type groupStore struct {
 	log      logstore.Log // the engine's log, which the driver closes; nil in tests
 	storedAs id.ID        // ID of the group in the store
 	former   []Former     // earlier IDs of the group
-	fresh    bool         // a durable store had no data of the group when the node first used it
 	keeper   *storeKeeper // nil unless the store is durable
 
 	upkeep upkeep

@@ -57,8 +57,7 @@ func (s *Service) unjoinedGroups(onlyRestored bool) (out []node.StoredGroup) {
 			if onlyRestored && !g.note.Restored {
 				continue
 			}
-			note, err := ReadNote(inv.store, g.id)
-			if deleted := err == nil && note != g.note && note == (Note{}); !deleted {
+			if !g.deletedFrom(inv.store) {
 				out = append(out, node.StoredGroup{ID: cmp.Or(g.note.ID, g.id), Name: g.note.Name, Restored: g.note.Restored})
 			}
 		}

@@ -45,7 +45,7 @@ func TestRotateKeyOnDisk(t *testing.T) {
 			cl.restart(0)
 			cl.restart(1)
 			cl.net.WaitFor("the reason", func() bool {
-				return strings.Contains(cl.groups[0].Status().Reason, "the secret is being changed, but the store has journal")
+				return strings.Contains(cl.groups[0].Status().Reason, "the store has journal")
 			})
 			cl.net.Close(0)
 			cl.net.Close(1)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,43 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
-
-// Joining a durable group with another key creates a different group. The status notes this until the node also joins
-// the old group.
-func TestChangedKeyIsNoticed(t *testing.T) {
-	t.Parallel()
-	vtime.Run(t, func(t *testing.T) {
-		cl := newCluster(t, 1)
-		cl.waitOnline(0)
-		cl.write(0, "one")
-		if s := cl.groups[0].Status(); s.Note != "" {
-			t.Errorf("the first start has the note %q", s.Note)
-		}
-		first, key := cl.groups[0].ID(), cl.key
-		cl.net.Close(0)
-
-		cl.key = groups.RandomKey()
-		changed := cl.restart(0)
-		cl.waitOnline(0)
-		cl.checkLines(nil, 0)
-		if s := changed.Status(); !strings.Contains(s.Note, "holds 1 group that this node has not joined") || !strings.Contains(s.Note, first.Short()) {
-			t.Errorf("the note is %q, want one of group %s", s.Note, first.Short())
-		}
-		cl.key = key
-		if old := cl.join(0); old.Status().Note != "" || old.ID() != first {
-			t.Errorf("the note of the old group is %q", old.Status().Note)
-		}
-		cl.waitOnline(0)
-		cl.checkLines([]string{"one"}, 0)
-		if s := changed.Status(); s.Note != "" {
-			t.Errorf("with both groups joined the note is %q", s.Note)
-		}
-		changed.Close()
-		if s := cl.join(0).Status(); s.Note != "" {
-			t.Errorf("a further handle has the note %q", s.Note)
-		}
-	})
-}
 
 // journalV2 is the next version of journal. It imports the state of its predecessor at most once, and returns the lines
 // that a command added.

@@ -120,7 +120,7 @@ func (k *Keeper) dispatch(ctx context.Context, v *view, wg *sync.WaitGroup, fail
 	}
 	k.started = true
 	k.mu.Unlock()
-	// Stored collections open first, because a node warns if it joins a new group while its store has unused groups.
+	// Stored collections open first, so that the node does not report them as unused.
 	n := node.Of(k.store.net)
 	unjoined := n.UnjoinedGroups()
 	for _, w := range added {

@@ -226,7 +226,8 @@ var advice = map[status.Code]Advice{
 			"data to a new group. See docs/operate/clocks.md.",
 	},
 	status.CodeNameReused: {
-		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith.",
+		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith. " +
+			"If its signature was changed, declare a Predecessor. Give an unrelated group another name.",
 	},
 
 	status.CodeSecretMismatch: {

@@ -210,7 +210,7 @@ func (cfg *Config) optionsFor(kind string) []collections.Option {
 // open makes the node a storage node. It adds the tag only once the status shows whether the store has run-time collections,
 // because an empty peer would otherwise conclude that there are none.
 func (d *daemon) open() error {
-	if err := d.checkRestoredDefinitions(); err != nil {
+	if err := d.checkStoredDefinitions(); err != nil {
 		return err
 	}
 	if err := d.openKeeper(); err != nil {
@@ -228,7 +228,7 @@ func (d *daemon) openCollections() error {
 		stored := d.unjoined(c)
 		h, err := jsoncollection.KindOf(c.Kind).Replica(d.net, c.Name, append(d.cfg.optionsFor(c.Kind), collections.Voter())...)
 		if err == nil && len(d.unjoined(c)) == len(stored) { // The collection uses none of them, not even under a former id.
-			err = rejectRestored(stored)
+			err = rejectNamesakes(stored)
 		}
 		if err != nil {
 			return fmt.Errorf("open %s: %w", c.label(), err)

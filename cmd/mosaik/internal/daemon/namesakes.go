@@ -11,11 +11,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// The id of a collection depends on its secret and its ticket validators. The node does not start if a restored backup has
-// different settings, because it would serve empty collections under the restored names.
+// The id of a collection depends on its secret and its ticket validators. The node does not start if its store has a collection
+// only with other settings, because it could never serve that data.
 
-// checkRestoredDefinitions fails if the store has the definitions of run-time collections only in a backup with other settings.
-func (d *daemon) checkRestoredDefinitions() error {
+// checkStoredDefinitions fails if the store has the definitions of run-time collections only with other settings.
+func (d *daemon) checkStoredDefinitions() error {
 	group, err := collectionadmin.GroupID("map", metastore.MapName, d.cfg.Access)
 	if err != nil {
 		return err
@@ -24,7 +24,7 @@ func (d *daemon) checkRestoredDefinitions() error {
 	if err != nil || slices.Contains(stored, group) {
 		return err
 	}
-	return rejectRestored(d.unjoined(Collection{"map", metastore.MapName}))
+	return rejectNamesakes(d.unjoined(Collection{"map", metastore.MapName}))
 }
 
 // unjoined returns the stored groups that have the name of a collection and that the node has not joined.
@@ -33,14 +33,16 @@ func (d *daemon) unjoined(c Collection) []node.StoredGroup {
 	return slices.DeleteFunc(node.Of(d.net).UnjoinedGroups(), func(g node.StoredGroup) bool { return g.Name != c.label() })
 }
 
-// rejectRestored returns an error if one of the groups, which the node cannot open, is a restored backup.
-func rejectRestored(groups []node.StoredGroup) error {
-	for _, g := range groups {
-		if g.Restored {
-			return fmt.Errorf("the restored %s has another collection secret or other ticket validators than this node: "+
-				"start the node with the settings of the service that was backed up, or give that service's original secret in $MOSAIK_COLLECTION_FIRST_SECRET; "+
-				`to start without the restored data, remove it with "mosaik store delete"`, names.Label(g.Name, g.ID.Short()))
-		}
+// rejectNamesakes returns an error if there are any such groups, which the node cannot open.
+func rejectNamesakes(groups []node.StoredGroup) error {
+	if len(groups) == 0 {
+		return nil
 	}
-	return nil
+	origin := "stored"
+	if groups[0].Restored {
+		origin = "restored"
+	}
+	return fmt.Errorf("the %s %s has another collection secret or other ticket validators than this node: "+
+		"start the node with the settings that the data was written with, or give the original ones in $MOSAIK_COLLECTION_FIRST_SECRET and --created-with-ticket; "+
+		`to start without that data, remove it with "mosaik store delete"`, origin, names.Label(groups[0].Name, groups[0].ID.Short()))
 }

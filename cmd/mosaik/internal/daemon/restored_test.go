@@ -191,6 +191,18 @@ func TestRestoreWithOtherCollectionSecret(t *testing.T) {
 	})
 }
 
+// A node whose collection secret has changed does not take the network for a new one.
+func TestRestartWithOtherCollectionSecret(t *testing.T) {
+	withLostService(t, func(t *testing.T, s *lostService) {
+		s.awaitReady(must(s.start(s.addRestored(), 1, Config{}))(t))
+		s.Close(1)
+		_, err := s.start(s.Restart(1), 1, Config{Access: []collections.Option{collections.WithSecret("added later")}})
+		if err == nil || !strings.Contains(err.Error(), "the stored map "+metastore.MapName) {
+			t.Errorf("the start returned %v", err)
+		}
+	})
+}
+
 // The node lacks the flag for one of the restored collections.
 func TestRestoredGroupIsNotOpened(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
