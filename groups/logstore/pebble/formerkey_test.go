@@ -66,7 +66,7 @@ func TestRollingKeyChangeKeepsData(t *testing.T) {
 	})
 }
 
-// A program that does not find its log under a new key bootstraps an empty group next to it. Once the program names the
+// A program that does not find its log under a new key and name bootstraps an empty group next to it. Once the program names the
 // former key, the group that has commands wins. If both groups have commands, the group of the current key wins.
 func TestFormerKeySelectsGroupWithCommands(t *testing.T) {
 	t.Parallel()
@@ -74,7 +74,7 @@ func TestFormerKeySelectsGroupWithCommands(t *testing.T) {
 		cl := newCluster(t, 1)
 		cl.write(0, "one")
 		old := cl.key
-		cl.key = groups.RandomKey()
+		cl.key, cl.opts = groups.RandomKey(), append(cl.opts, groups.WithName("renamed"))
 		restart := func(k groups.Key) {
 			cl.key = k
 			cl.net.Kill(0)
