@@ -3,7 +3,6 @@ package streams_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,11 +15,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file cover the default policy, Block: Send waits for consumers that make progress, and disconnects
-// stalled consumers.
+// The tests in this file cover the default policy, Block: Send waits for consumers, and disconnects stalled consumers
+// only after a StallTimeout.
 
 // placements maps subtest names to the node of the consumer. The producer is on node 0.
 var placements = map[string]int{"another node": 1, "same node": 0}
+
+var stallTimeout = streams.StallTimeout(5 * time.Second)
 
 // With the default options, a burst loses no items.
 func TestBurstLosesNothing(t *testing.T) {
@@ -58,7 +59,7 @@ func TestProducerWaitsForSlowConsumer(t *testing.T) {
 	for name, at := range placements {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-				p := produce[int](t, net.Node(0), streams.BufferSize(64))
+				p := produce[int](t, net.Node(0), streams.BufferSize(64), stallTimeout)
 				c := consume[int](t, net.Node(at))
 				go func() {
 					for i := range count {
@@ -77,14 +78,14 @@ func TestProducerWaitsForSlowConsumer(t *testing.T) {
 	}
 }
 
-// Stalled consumers block the other consumers for five seconds in total and are then disconnected. Both sides report
+// With a StallTimeout, stalled consumers block the other consumers for five seconds in total and are then disconnected. Both sides report
 // the reason, and the consumers are notified of the gap when they resume.
 func TestStalledConsumersAreDisconnected(t *testing.T) {
 	const count = 1000
 	for name, at := range placements {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
-				p := produce[int](t, net.Node(0), streams.BufferSize(16))
+				p := produce[int](t, net.Node(0), streams.BufferSize(16), stallTimeout)
 				good := consume[int](t, net.Node(2))
 				missed := make([]uint64, 2)
 				var stuck []*streams.Consumer[int]
@@ -115,7 +116,7 @@ func TestStalledConsumersAreDisconnected(t *testing.T) {
 					}
 				}()
 				time.Sleep(4 * time.Second)
-				if s := p.Status(); !strings.Contains(s.String(), "blocked by "+net.Node(at).Discovery().Describe(net.Node(at).ID())) {
+				if s := p.Status(); !strings.Contains(s.String(), "blocked by the consumer on "+net.Node(at).Discovery().Describe(net.Node(at).ID())) {
 					t.Errorf("the status does not name the blocking consumer:\n%v", s)
 				}
 				<-all
@@ -142,28 +143,6 @@ func TestStalledConsumersAreDisconnected(t *testing.T) {
 			})
 		})
 	}
-}
-
-// While the producer is blocked on one consumer, another consumer still receives the current run.
-func TestBlockedProducerServesOtherConsumers(t *testing.T) {
-	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
-		p := produce[string](t, net.Node(0), streams.BufferBytes(1))
-		consume[string](t, net.Node(1))
-		quick := consume[string](t, net.Node(2))
-		within(t, 3*time.Second, "both", subscribed(p.When(), streams.AtLeast(2)))
-		go func() {
-			for i := range 100 { // sent without blocking, so that they form one run
-				p.Send(t.Context(), fmt.Sprint(i))
-			}
-		}()
-		start := time.Now()
-		for i := range 20 {
-			expect(t, quick, fmt.Sprint(i))
-		}
-		if d := time.Since(start); d > time.Second {
-			t.Errorf("the fast consumer was blocked for %v", d)
-		}
-	})
 }
 
 // StallTimeout sets how long the producer waits for a stalled consumer.
@@ -289,7 +268,7 @@ func TestCloseWaitsForSlowConsumer(t *testing.T) {
 func TestStalledProducerKeepsConsumers(t *testing.T) {
 	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var holdUp atomic.Bool
-		p := produce[int](t, net.Node(0), streams.BufferSize(4), streams.Require(func(discovery.PeerInfo) bool {
+		p := produce[int](t, net.Node(0), streams.BufferSize(4), stallTimeout, streams.Require(func(discovery.PeerInfo) bool {
 			if holdUp.Swap(false) {
 				time.Sleep(10 * time.Second)
 			}
@@ -317,7 +296,7 @@ func TestSlowProgressIsDetected(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	t.Run("slow link", func(t *testing.T) {
 		simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-			p := produce[string](t, net.Node(0), streams.BufferBytes(1<<20))
+			p := produce[string](t, net.Node(0), streams.BufferBytes(1<<20), stallTimeout)
 			c := consume[string](t, net.Node(1))
 			within(t, 3*time.Second, "a consumer", subscribed(p.When()))
 			net.SetLinks(testnet.Link{Delay: time.Millisecond, Bandwidth: 30_000})
@@ -337,7 +316,7 @@ func TestSlowProgressIsDetected(t *testing.T) {
 	})
 	t.Run("large item", func(t *testing.T) {
 		simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-			p := produce[string](t, net.Node(0), streams.BufferSize(60))
+			p := produce[string](t, net.Node(0), streams.BufferSize(60), stallTimeout)
 			c := consume[string](t, net.Node(1), streams.BufferBytes(500))
 			within(t, 3*time.Second, "a consumer", subscribed(p.When()))
 			items := append(slices.Repeat([]string{"short"}, 50), slices.Repeat([]string{long}, 100)...)

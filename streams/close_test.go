@@ -90,8 +90,12 @@ func TestClosedLaggingChannelAccountsForAllItems(t *testing.T) {
 					if s := p.Stats(); int(s.Delivered+s.Dropped) != offered || int(s.Items) != sent {
 						t.Errorf("the producer delivered %d and dropped %d of %d; %d of %d items", s.Delivered, s.Dropped, offered, s.Items, sent)
 					}
-					if s := p.Stats(); c.policy == streams.Block && int(s.Undelivered) != sent-window-queue {
-						t.Errorf("%d items are undelivered, %d of %d went into the queue", s.Undelivered, window+queue, sent)
+					queued := window + queue
+					if closes { // the queue takes the rest of the input
+						queued = sent
+					}
+					if s := p.Stats(); c.policy == streams.Block && int(s.Undelivered) != sent-queued {
+						t.Errorf("%d items are undelivered, %d of %d went into the queue", s.Undelivered, queued, sent)
 					}
 					if end == "consumer closes" {
 						return

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
@@ -27,6 +28,7 @@ type Consumer[T any] struct {
 	zeroCopy zeroCopyDecoder[T] // nil if the codec always copies
 	reuse    bool               // set by ReuseMemory
 	onGap    func(Gap)
+	gapLog   *gapLog // used if onGap is nil
 	started  time.Time
 
 	lifetime  context.Context // canceled when Close is called
@@ -88,7 +90,7 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	return &Consumer[T]{
 		stream: st, src: src, zeroCopy: zeroCopy, reuse: s.reuse, onGap: s.onGap, started: time.Now(),
-		lifetime: lifetime, cancel: cancel,
+		gapLog: newGapLog(node.Of(net).Logger, st.label), lifetime: lifetime, cancel: cancel,
 	}, nil
 }
 
@@ -192,6 +194,8 @@ func (c *Consumer[T]) tryRecv(out *T, sent **engine.Sent) (*engine.ConsumerSide,
 		}
 		if c.onGap != nil {
 			c.onGap(gapOf(gap))
+		} else {
+			c.gapLog.record(gap)
 		}
 	}
 }

@@ -14,9 +14,9 @@
 //   - Loss is reported. Items are numbered, so a consumer learns how many items it missed and why (see [OnGap]). The
 //     producer counts the dropped items of each consumer (see [Channel]). A consumer that is unreachable for the whole
 //     life of a producer may get no report, and some counts are only bounds (see [Gap]).
-//   - The default policy applies backpressure instead of dropping items: [Producer.Send] waits for a consumer as long
-//     as it makes progress, and disconnects a consumer that has consumed nothing for 5 s (see [StallTimeout]). Use
-//     [OnLag] if recent items matter more than completeness.
+//   - The default policy applies backpressure instead of dropping items: [Producer.Send] waits for the slowest
+//     consumer, even if it has paused, and the other consumers advance at its pace. Use [OnLag] if recent items matter
+//     more than completeness, or [StallTimeout] to disconnect a consumer that consumes nothing.
 //   - A slow consumer does not slow down other streams or other traffic on its connection.
 //   - All queues are bounded (see [BufferSize]).
 //

@@ -60,7 +60,7 @@ func TestHistoryEnlargesQueue(t *testing.T) {
 
 func TestLongReplayDoesNotStopOtherConsumers(t *testing.T) {
 	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		p := produce[int](t, net.Node(0), streams.BufferSize(10), streams.History(500), streams.StallTimeout(-1))
+		p := produce[int](t, net.Node(0), streams.BufferSize(10), streams.History(500))
 		fast, slow := consume[int](t, net.Node(0)), consume[int](t, net.Node(1))
 		defer fast.Close()
 		defer slow.Close()

@@ -22,8 +22,8 @@ type Policy uint8
 
 const (
 	// Block applies backpressure: [Producer.Send] waits, so no items are dropped and the producer runs at the rate of
-	// its slowest consumer. A consumer is disconnected only if it consumes nothing while the producer waits for it; see
-	// [StallTimeout]. Block is the default.
+	// its slowest consumer. A consumer that pauses blocks the producer, and with it the other consumers, until it resumes
+	// or its connection is lost; see [StallTimeout]. Block is the default.
 	Block Policy = iota
 	// Disconnect closes the subscription with the reason [TooSlow]. The consumer reconnects after a backoff and is
 	// notified of the items that it missed.
@@ -69,7 +69,7 @@ const (
 	DefaultQueueBytes = 16 << 20
 	// DefaultWindowBytes is the default of [BufferBytes] for consumers.
 	DefaultWindowBytes = 1 << 20
-	// DefaultStallTimeout is the default of [StallTimeout].
+	// DefaultStallTimeout is the [StallTimeout] that applies to the command "mosaik stream sub" if none is set.
 	DefaultStallTimeout = 5 * time.Second
 )
 
@@ -140,7 +140,7 @@ type settings struct {
 	online       []Condition
 	onlineSet    bool
 	lag          Policy
-	stall        time.Duration // StallTimeout; zero means the default
+	stall        time.Duration // StallTimeout; zero if it is not set
 	history      int
 	keys         []string
 	onGap        func(Gap)
@@ -301,8 +301,10 @@ const minStallTimeout = 2 * time.Second
 // StallTimeout sets how long a producer with the policy [Block] waits for a consumer that consumes nothing. After the
 // timeout, the consumer is disconnected with the reason [TooSlow], so that it stops blocking the other consumers. It
 // can reconnect and is notified of the items that it missed. Each consumed item restarts the timeout, and so does the
-// progress of a slow link that carries its items. The producer adds four round trips. The default is 5 s and the minimum
-// is 2 s. A negative value disables the timeout.
+// progress of a slow link that carries its items. The producer adds four round trips. The minimum is 2 s.
+//
+// By default, only the command "mosaik stream sub" has a timeout, [DefaultStallTimeout]; a negative value disables that
+// too. Heartbeats detect a consumer whose node has crashed or is unreachable, regardless of this option.
 func StallTimeout(d time.Duration) Option {
 	return newOption("StallTimeout", producing, func(s *settings) error {
 		if d >= 0 && d < minStallTimeout {
@@ -366,6 +368,9 @@ func Keys(keys ...string) Option {
 
 // OnGap sets a callback for missed items. Recv, TryRecv and All call it synchronously, before they return the item that
 // follows the gap. It must not receive from the same consumer.
+//
+// A consumer without OnGap logs a warning for at most one gap a minute. Of the gaps that [DropNewest] and [DropOldest]
+// cause, it logs only the first.
 func OnGap(fn func(Gap)) Option {
 	return newOption("OnGap", consuming, func(s *settings) error {
 		s.onGap = fn

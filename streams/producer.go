@@ -113,7 +113,8 @@ func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 		Name:         st.label,
 		Schema:       st.schema(),
 		Policy:       fanout.Policy(s.lag),
-		Stall:        cmp.Or(s.stall, DefaultStallTimeout),
+		Stall:        s.stall,
+		CommandStall: cmp.Or(s.stall, DefaultStallTimeout),
 		Queue:        s.limits(DefaultQueueBytes),
 		SetLimits:    fanout.Limits{Items: s.items, Bytes: s.bytes},
 		MaxConsumers: s.maxConsumers,
@@ -306,9 +307,10 @@ const maxDrainTime = 30 * time.Second
 // withdraws the stream from the node's peer entry. A producer that has only just started first waits for the running
 // consumers to subscribe, which takes about a second if its node is also new.
 //
-// The shutdown takes at most two seconds. Under [Block] and [KeepLatest] it takes up to 30 s as long as a consumer
-// makes progress, and Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the
-// shutdown is complete.
+// The shutdown takes at most two seconds. Under [Block] and [KeepLatest] it takes up to 30 s, and Close returns
+// [ErrUnsent] if items remain. It gives up after two seconds without progress under KeepLatest, with a [StallTimeout], or
+// if the node is shutting down. A slow consumer does not keep the last items from the other consumers. Close is
+// idempotent, and every call blocks until the shutdown is complete.
 func (p *Producer[T]) Close() error {
 	p.closeOnce.Do(func() {
 		p.cancel()

@@ -208,7 +208,7 @@ func TestDepartureWhileDisconnectedForLagging(t *testing.T) {
 			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				var gaps []streams.Gap
 				c := consume[int](t, net.Node(1), streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
-				p := produce[int](t, net.Node(0), streams.BufferSize(4), streams.OnlineWhen(streams.AtLeast(0)))
+				p := produce[int](t, net.Node(0), streams.BufferSize(4), stallTimeout, streams.OnlineWhen(streams.AtLeast(0)))
 				want.Producer = net.Node(0).ID()
 				for i := range 20 {
 					time.Sleep(2 * time.Second)

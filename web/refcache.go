@@ -13,6 +13,9 @@ type refCache[K comparable, V resource[K]] struct {
 	// keepIdle reports whether a resource stays cached after its last user has released it. It is called with mu held.
 	// Nil means that all resources stay cached.
 	keepIdle func(V) bool
+	// busy reports whether a resource without users still has work, so that it is not idle. It is called with mu held, and
+	// may be nil.
+	busy func(V) bool
 
 	mu      sync.Mutex // guards entries and the refCount of each resource
 	entries map[K]V
@@ -109,11 +112,15 @@ func (c *refCache[K, V]) retireLocked(v V) {
 	}
 }
 
+func (c *refCache[K, V]) idleLocked(v V) bool {
+	return v.refs().users == 0 && (c.busy == nil || !c.busy(v))
+}
+
 // evictLocked removes the least recently used idle resource and returns it for the caller to close. It returns false if
 // all resources are in use.
 func (c *refCache[K, V]) evictLocked() (oldest V, ok bool) {
 	for _, v := range c.entries {
-		if r := v.refs(); r.users == 0 && (!ok || r.releasedAt.Before(oldest.refs().releasedAt)) {
+		if (!ok || v.refs().releasedAt.Before(oldest.refs().releasedAt)) && c.idleLocked(v) {
 			oldest, ok = v, true
 		}
 	}
@@ -129,7 +136,7 @@ func (c *refCache[K, V]) sweep(all bool) {
 	var wg sync.WaitGroup
 	c.mu.Lock()
 	for key, v := range c.entries {
-		if r := v.refs(); all || r.users == 0 && time.Since(r.releasedAt) > c.idleTimeout {
+		if all || time.Since(v.refs().releasedAt) > c.idleTimeout && c.idleLocked(v) {
 			delete(c.entries, key)
 			wg.Go(v.close)
 		}

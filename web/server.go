@@ -76,7 +76,7 @@ func newServer(net *mosaik.Network) *server {
 	s.acceptCtx, s.stopAccepting = context.WithCancelCause(s.baseCtx)
 	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s
 	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout
-	s.producers.keepIdle = (*producer).wanted
+	s.producers.keepIdle, s.producers.busy = (*producer).wanted, (*producer).hasQueuedItems
 	s.hub.waker.ready = make(chan struct{}, 1)
 	return s
 }

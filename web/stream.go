@@ -115,6 +115,11 @@ type producer struct {
 // close waits for slow consumers. It ignores the error, because each publisher has already received the result of its send.
 func (p *producer) close() { p.Close() }
 
+// hasQueuedItems reports whether closing the producer could drop items that a slow or paused consumer has yet to receive.
+func (p *producer) hasQueuedItems() bool {
+	return slices.ContainsFunc(p.Status().Channels, func(c streams.Channel) bool { return c.Stats().Queued > 0 })
+}
+
 // wanted reports whether a consumer has ever tried to subscribe, or the local program also produces the stream. A producer
 // that is not wanted closes with its last user.
 func (p *producer) wanted() bool {

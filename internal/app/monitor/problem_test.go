@@ -71,6 +71,9 @@ func TestProblems(t *testing.T) {
 		"a producer waits": {func(fx *fixture) {
 			fx.node("db1").Streams = []status.Stream{{ID: stream, Name: "prices", Node: peerID("db1"), Producer: true, Reason: "no consumer is connected", Code: status.CodeNoConsumer}}
 		}, 5 * time.Second, "warn: the producer of prices on db1 is blocked; no consumer is connected", "Start a consumer"},
+		"a consumer blocks a producer": {func(fx *fixture) {
+			fx.node("db1").Streams = []status.Stream{{ID: stream, Name: "prices", Node: peerID("db1"), Producer: true, Online: true, Reason: "blocked by the consumer on db2", Code: status.CodeBackpressure}}
+		}, 5 * time.Second, "warn: the producer of prices on db1 is blocked; blocked by the consumer on db2", "KeepLatest"},
 		"a consumer is rejected": {func(fx *fixture) {
 			fx.node("db2").Streams = []status.Stream{{ID: stream, Name: "prices", Node: peerID("db2"), Online: true,
 				Refused:      []string{"db1 (0102030405): refused by the peer: schema mismatch: int64, not string"},

@@ -393,7 +393,8 @@ var advice = map[status.Code]Advice{
 		Action: "Start a Go program that produces or consumes the stream, or fix the type error that the reason names.",
 	},
 	status.CodeBackpressure: {
-		Action: "Make the consumer faster. A producer with OnLag(streams.DropOldest) does not wait for slow consumers.",
+		Action: "Make the consumer faster, or stop it. For live data, create the producer with OnLag(streams.KeepLatest) or " +
+			"OnLag(streams.DropOldest), which do not wait. With StallTimeout, it disconnects a consumer that consumes nothing.",
 	},
 	status.CodeConsumerTooSlow: {
 		Action: "Make the consumer faster.",

@@ -145,7 +145,7 @@ func (c *client) handleData(f *wire.Data) error {
 	}
 	gap := Gap{}
 	if f.Lost > 0 {
-		gap = Gap{Lost: f.Lost, Exact: true, Cause: Lagged}
+		gap = Gap{Lost: f.Lost, Exact: true, Cause: Lagged, ByPolicy: true}
 		ch.dropped.Add(f.Lost)
 	}
 	ch.items.Add(uint64(count))

@@ -192,14 +192,14 @@ func (cs *ConsumerSide) ready(ps *producerSide) {
 		for i, p := range chunks {
 			gap := Gap{}
 			if i == 0 && b.Lost > 0 {
-				gap = Gap{Lost: b.Lost, Exact: true, Cause: Lagged}
+				gap = Gap{Lost: b.Lost, Exact: true, Cause: Lagged, ByPolicy: true}
 			}
 			n := p.To - p.From
 			cs.traces = p.Run.AppendTraces(nil, p.From, p.To, 0)
 			cs.src.put(cs, itemBuffer{items: p.Bytes()}, n, gap, p.Run.Number(p.To-1))
 		}
 		if b.Items == 0 {
-			cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: b.Lost, Exact: true, Cause: Lagged}, b.Last)
+			cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: b.Lost, Exact: true, Cause: Lagged, ByPolicy: true}, b.Last)
 		}
 		if ch := cs.channel.Load(); ch != nil {
 			ch.items.Add(uint64(b.Items))

@@ -28,7 +28,7 @@ func (s *Sink) waitReason() reason.Reason {
 		return r
 	}
 	if c, since := s.BlockedBy(); c != nil {
-		return reason.Newf(status.CodeBackpressure, "blocked by %s, which has consumed nothing for %s",
+		return reason.Newf(status.CodeBackpressure, "blocked by the consumer on %s, whose last progress was %s ago",
 			s.svc.node.Names.Describe(c.Consumer), humanize.Duration(time.Since(since)))
 	}
 	return reason.Reason{}

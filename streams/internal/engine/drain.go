@@ -11,7 +11,7 @@ import (
 
 // Timing of a producer's graceful shutdown.
 const (
-	// drainTimeout limits the time without progress. Unless the sink drains fully, it limits the total time.
+	// drainTimeout limits the time without progress; see awaitDrainStall. Unless the sink drains fully, it limits the total time.
 	drainTimeout = 2 * time.Second
 	// drainPollInterval is the interval between checks for progress.
 	drainPollInterval = 250 * time.Millisecond
@@ -31,14 +31,15 @@ func (s *Sink) drainContext(ctx context.Context, began time.Time, subs []*produc
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		awaitDrainStall(ctx, subs)
+		s.awaitDrainStall(ctx, subs)
 		cancel()
 	}()
 	return ctx, func() { cancel(); <-done }
 }
 
-// awaitDrainStall blocks until neither the consumers nor their links make progress, or until ctx is done.
-func awaitDrainStall(ctx context.Context, subs []*producerSide) {
+// awaitDrainStall blocks until neither the consumers nor their links make progress, or until ctx is done. A consumer
+// that may pause counts as making progress, unless the node is shutting down, whose other services share the deadline.
+func (s *Sink) awaitDrainStall(ctx context.Context, subs []*producerSide) {
 	consumed, lastProgress := uint64(0), time.Now()
 	ticker := time.NewTicker(drainPollInterval)
 	defer ticker.Stop()
@@ -47,7 +48,8 @@ func awaitDrainStall(ctx context.Context, subs []*producerSide) {
 		for _, ps := range subs {
 			p.add(ps)
 		}
-		if p.consumed != consumed {
+		awaitsPause := p.mayPause && !s.svc.node.Draining()
+		if p.consumed != consumed || awaitsPause {
 			consumed, lastProgress = p.consumed, time.Now()
 		}
 		lastProgress = later(lastProgress, p.lastSent)
@@ -63,6 +65,7 @@ type drainProgress struct {
 	consumed  uint64        // total of consumed items
 	lastSent  time.Time     // see lastSentLocked
 	allowance time.Duration // largest allowance of an open subscription
+	mayPause  bool          // an open subscription has the policy Block and no stall timeout
 }
 
 // add includes a subscription in the summary.
@@ -74,6 +77,7 @@ func (p *drainProgress) add(ps *producerSide) {
 	if !ps.stopped {
 		p.lastSent = later(p.lastSent, ps.lastSentLocked())
 		p.allowance = max(p.allowance, allowance)
+		p.mayPause = p.mayPause || ps.sink.cfg.Policy == fanout.Block && ps.stall <= 0
 	}
 }
 
@@ -88,13 +92,12 @@ func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 	s.sendFinal()
 	ctx, cancel := s.drainContext(ctx, began, subs)
 	defer cancel()
-	if s.cfg.Policy == fanout.Disconnect { // a disconnected consumer could not reconnect to learn about its gap
-		dropAllOnOverflow(subs)
+	// The queues share the rest of the input, which is bounded. A slow consumer can then neither keep it from the other
+	// consumers, nor be disconnected when it can no longer reconnect.
+	for _, ps := range subs {
+		ps.removeLimit()
 	}
-	if !chans.Wait(ctx, s.done) {
-		dropAllOnOverflow(subs)
-		<-s.done
-	}
+	<-s.done
 	for _, ps := range subs {
 		ps.drain()
 	}
@@ -112,10 +115,4 @@ func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 		s.svc.log.Warn("producer closed before its consumers received all queued items", "stream", s.cfg.Name, "lost", lost)
 	}
 	return lost
-}
-
-func dropAllOnOverflow(subs []*producerSide) {
-	for _, ps := range subs {
-		ps.dropOnOverflow()
-	}
 }

@@ -25,4 +25,5 @@ type Gap struct {
 	Lost     uint64
 	Exact    bool // if false, Lost is an upper bound or, for Restarted and Departed, a lower bound
 	Cause    Cause
+	ByPolicy bool // the producer has dropped the items on purpose, and kept the subscription open
 }

@@ -230,14 +230,14 @@ func (s *Service) removeSubscription(ps *producerSide) {
 // disconnectIfStalled closes a subscription whose consumer has blocked the producer for the stall timeout without
 // receiving or consuming anything. It reports whether it closed the subscription.
 func (s *Sink) disconnectIfStalled(ps *producerSide, plan *pass) bool {
-	if s.cfg.Policy != fanout.Block || s.cfg.Stall < 0 {
+	if s.cfg.Policy != fanout.Block || ps.stall <= 0 {
 		return false
 	}
 	since := ps.stalledSince()
 	if since.IsZero() {
 		return false
 	}
-	due := since.Add(s.cfg.Stall + s.svc.allowance(ps.channel.Consumer))
+	due := since.Add(ps.stall + s.svc.allowance(ps.channel.Consumer))
 	switch {
 	case plan.now.Before(due):
 		plan.wakeAt(due)
@@ -246,7 +246,7 @@ func (s *Sink) disconnectIfStalled(ps *producerSide, plan *pass) bool {
 		ps.resetStall(plan.now)
 		return false
 	}
-	s.disconnectSlow(ps, fmt.Sprintf("it consumed nothing for %v while the producer was blocked", s.cfg.Stall))
+	s.disconnectSlow(ps, fmt.Sprintf("it consumed nothing for %v while the producer was blocked", ps.stall))
 	return true
 }
 

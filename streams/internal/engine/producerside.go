@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/bridge/streamtag"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -39,7 +40,8 @@ type producerSide struct {
 	keys     map[uint64]struct{} // hashes of the requested keys; nil means all items
 	filtered bool
 	port     port
-	writer   *link.Writer // nil for a local consumer
+	writer   *link.Writer  // nil for a local consumer
+	stall    time.Duration // stall timeout; zero or negative means no timeout
 	closed   atomic.Bool
 
 	mu              sync.Mutex // guards all following fields
@@ -51,7 +53,6 @@ type producerSide struct {
 	confirmReceived bool          // the consumer's confirmation has arrived
 	confirmed       bool          // the loop has processed the confirmation
 	scheduled       bool          // the port has been notified and has not fetched the data yet
-	dropping        bool          // items that do not fit are dropped; see dropOnOverflow
 	draining        bool          // the subscription closes when the queue is empty
 	stopped         bool          // no more items are queued or sent
 	end             *wire.End     // end frame to send; nil if there is none
@@ -77,7 +78,10 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, 
 		sink: s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p, writer: writer,
 		queue: fanout.NewQueue(s.cfg.Policy, queue, window, keys),
 	}
-	ps.output = ps.queue
+	ps.output, ps.stall = ps.queue, s.cfg.Stall
+	if ch.Peer().HasTag(streamtag.Command) {
+		ps.stall = s.cfg.CommandStall
+	}
 	ch.queued = func() int {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()
@@ -129,9 +133,19 @@ func (ps *producerSide) offer(r *fanout.Run, from int) (next, queued int, laggin
 	return next, queued, next < r.Len()
 }
 
+// firstOverflow returns the index of the first item of r in [i, j) for which the producer would have to wait, or j.
+func (ps *producerSide) firstOverflow(r *fanout.Run, i, j int) int {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.stopped {
+		return j
+	}
+	return ps.queue.FirstOverflow(r, i, j)
+}
+
 // fullLocked reports whether items are blocked and the queue still has no room.
 func (ps *producerSide) fullLocked() bool {
-	return ps.blocked != nil && !ps.dropping && !ps.queue.HasRoom()
+	return ps.blocked != nil && !ps.queue.HasRoom()
 }
 
 // stalledSince returns since when the consumer has blocked the producer without making progress. It returns the zero
@@ -237,13 +251,11 @@ func (ps *producerSide) signalRoomLocked() {
 	chans.Signal(ps.sink.queueRoom)
 }
 
-// dropOnOverflow makes the subscription drop items that do not fit, instead of blocking or disconnecting. It is used
-// while the producer is closing; the end frame reports the dropped items.
-func (ps *producerSide) dropOnOverflow() {
+// removeLimit makes the subscription queue the items that do not fit, instead of blocking or disconnecting.
+func (ps *producerSide) removeLimit() {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.dropping = true
-	ps.queue.DropOnOverflow()
+	ps.queue.RemoveLimit()
 	ps.signalRoomLocked()
 }
 

@@ -270,6 +270,7 @@ func (s *Source) put(cs *ConsumerSide, buf itemBuffer, count int, gap Gap, last 
 		if p := &s.queue[s.head+n-1]; p.side == cs && p.count == 0 && p.gap.Cause == gap.Cause && count == 0 {
 			p.gap.Lost += gap.Lost
 			p.gap.Exact = p.gap.Exact && gap.Exact
+			p.gap.ByPolicy = p.gap.ByPolicy && gap.ByPolicy
 			return
 		}
 	}

@@ -34,6 +34,12 @@ func TestRunKeepsItems(t *testing.T) {
 		i := rapid.IntRange(0, r.Len()).Draw(t, "i")
 		j := rapid.IntRange(i, r.Len()).Draw(t, "j")
 		rest := r.Bytes(i, j)
+		if i < j {
+			part := r.Slice(i, j)
+			if part.First != r.Number(i) || !bytes.Equal(part.Bytes(0, j-i), rest) || part.Payload(0, j-i) != r.Payload(i, j) {
+				t.Fatalf("the slice [%d, %d) differs from the run", i, j)
+			}
+		}
 		for _, want := range texts[i:j] {
 			item, after, ok := Cut(rest)
 			if !ok || string(item) != want {
@@ -161,7 +167,11 @@ func checkQueue(t *rapid.T, policy Policy) {
 			at := 0
 			for at < r.Len() {
 				var queued int
+				overflow := q.FirstOverflow(r, at, r.Len())
 				at, queued = q.Offer(r, at)
+				if policy == Block && at != overflow {
+					t.Fatalf("stopped at %d, but FirstOverflow returned %d", at, overflow)
+				}
 				if n, bytes := q.Queued(); n > max(1, queue.Items) || n > 1 && bytes > queue.Bytes+longest {
 					t.Fatalf("%d items, %d bytes are queued, limits %+v", n, bytes, queue)
 				}
@@ -179,7 +189,8 @@ func checkQueue(t *rapid.T, policy Policy) {
 					case 0: // the subscription is closed for another reason
 						stopped = true
 					case 1: // the producer is being closed
-						q.DropOnOverflow()
+						q.RemoveLimit()
+						queue = Limits{1 << 20, 1 << 20}
 					default:
 						q.AddCredit(inFlight, inFlightBytes)
 						inFlight, inFlightBytes = 0, 0
@@ -244,5 +255,25 @@ func checkQueue(t *rapid.T, policy Policy) {
 	s := q.Stats()
 	if s.Dropped != lost || s.Sent+s.Dropped != uint64(len(offered)) {
 		t.Fatalf("stats %+v, lost %d of %d", s, lost, len(offered))
+	}
+}
+
+// While more is in flight than a reduced window allows, every second credited item lets another one through.
+func TestWindowShrinksGradually(t *testing.T) {
+	t.Parallel()
+	r := &Run{First: 1}
+	for range 200 {
+		add(r, "x", 0)
+	}
+	q := NewQueue(Block, Limits{200, 1000}, Limits{100, 1000}, nil)
+	q.Offer(r, 0)
+	q.Dequeue(nil, 1000)
+	for range 40 {
+		q.SetWindow(Limits{10, 100})
+		q.AddCredit(1, 2)
+		q.Dequeue(nil, 1000)
+	}
+	if sent := q.Stats().Sent - 100; sent < 19 || sent > 20 {
+		t.Errorf("%d items were sent for 40 credited items", sent)
 	}
 }

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"math"
 	"slices"
 	"sort"
 )
@@ -27,19 +28,18 @@ type Limits struct{ Items, Bytes int }
 // Queue holds the items for one consumer and tracks the consumer's credit. It is not safe for concurrent use.
 type Queue struct {
 	policy Policy
-	limit  Limits
+	size   capacity
 	filter map[uint64]struct{} // hashes of the matching keys; nil means that all items match
 
 	spans    []span // the queued items are spans[head:]
 	head     int
 	items    int // number of queued items
-	slack    int // temporary capacity after a long replay, in half items; see Seed
 	bytes    int
 	lost     uint64 // matching items dropped after the last queued item
 	lastLost uint64 // number of the last item counted in lost
 
-	window   Limits // maximum that may be sent but not yet consumed
-	inFlight Limits // what has been sent but not yet consumed
+	window   capacity // maximum that may be sent but not yet consumed
+	inFlight Limits   // what has been sent but not yet consumed
 
 	stats Stats
 }
@@ -60,7 +60,7 @@ type Stats struct {
 // NewQueue returns an empty queue with the capacity limit. window limits what may be sent but not yet consumed. keys
 // holds the hashes of the matching keys; nil matches all items.
 func NewQueue(policy Policy, limit, window Limits, keys map[uint64]struct{}) *Queue {
-	return &Queue{policy: policy, limit: limit, window: window, filter: keys}
+	return &Queue{policy: policy, size: capacity{limit: limit}, window: capacity{limit: window}, filter: keys}
 }
 
 // Stats returns the counters of the queue.
@@ -95,10 +95,29 @@ func (q *Queue) Drop(r *Run, from int) {
 	q.drop(r, from, r.Len())
 }
 
-// DropOnOverflow changes the policy Block or Disconnect to DropNewest.
-func (q *Queue) DropOnOverflow() {
+// FirstOverflow returns the index of the first matching item of r in [i, j) that would not fit into the queue, or j if all
+// would fit.
+func (q *Queue) FirstOverflow(r *Run, i, j int) int {
+	if k := q.fit(r, i, j); q.filter == nil || k == j {
+		return k
+	}
+	items, bytes := q.items, q.bytes
+	for ; i < j; i++ {
+		if _, matches := q.filter[r.Keys[i]]; !matches {
+			continue
+		}
+		if !q.hasRoomAfter(items, bytes) {
+			break
+		}
+		items, bytes = items+1, bytes+r.size(i, i+1)
+	}
+	return i
+}
+
+// RemoveLimit makes a queue with the policy Block or Disconnect accept all items.
+func (q *Queue) RemoveLimit() {
 	if q.policy == Disconnect || q.policy == Block {
-		q.policy = DropNewest
+		q.size = capacity{limit: Limits{Items: math.MaxInt / 2, Bytes: math.MaxInt / 2}}
 	}
 }
 
@@ -116,13 +135,10 @@ func (q *Queue) Seed(r *Run, from int, omit []uint64) {
 		}
 	}
 	q.push(r, from, r.Len())
-	if q.policy == Block { // Every second item that leaves makes room, so that the excess does not stop the other consumers.
-		q.slack = 2 * max(0, q.items-q.limit.Items)
+	if q.policy == Block {
+		q.size.permit(Limits{Items: q.items, Bytes: q.bytes})
 	}
 }
-
-// freeItems returns the remaining capacity in items, which may be negative.
-func (q *Queue) freeItems() int { return q.limit.Items + q.slack/2 - q.items }
 
 // offerRange queues the items in [i, j), which must all match, according to the policy. It has the same results as
 // Offer.
@@ -152,22 +168,25 @@ func (q *Queue) drop(r *Run, i, j int) {
 }
 
 // HasRoom reports whether another item would fit.
-func (q *Queue) HasRoom() bool {
-	return q.items == 0 || q.freeItems() > 0 && q.bytes < q.limit.Bytes
+func (q *Queue) HasRoom() bool { return q.hasRoomAfter(q.items, q.bytes) }
+
+// hasRoomAfter reports whether another item would fit if the queue held the given items and bytes.
+func (q *Queue) hasRoomAfter(items, bytes int) bool {
+	return items == 0 || items < q.size.items() && bytes < q.size.bytes()
 }
 
 // fit returns the end of the longest prefix of [i, j) that fits into the queue.
 func (q *Queue) fit(r *Run, i, j int) int {
-	room := q.freeItems()
+	room := q.size.items() - q.items
 	if room <= 0 {
 		return i
 	}
 	j = min(j, i+room)
-	if q.bytes+r.size(i, j) <= q.limit.Bytes {
+	if q.bytes+r.size(i, j) <= q.size.bytes() {
 		return j
 	}
 	// An item fits if the items before it leave the queue below its limit.
-	n := sort.Search(j-i, func(n int) bool { return q.items+n > 0 && q.bytes+r.size(i, i+n) >= q.limit.Bytes })
+	n := sort.Search(j-i, func(n int) bool { return q.items+n > 0 && q.bytes+r.size(i, i+n) >= q.size.bytes() })
 	return i + n
 }
 
@@ -194,9 +213,9 @@ func (q *Queue) push(r *Run, i, j int) {
 
 // dropOldest drops the oldest items until the queue is within its limits. It keeps at least one item.
 func (q *Queue) dropOldest() {
-	for q.items > 1 && (q.items > q.limit.Items || q.bytes > q.limit.Bytes) {
+	for q.items > 1 && (q.items > q.size.items() || q.bytes > q.size.bytes()) {
 		s := &q.spans[q.head]
-		n := min(max(1, q.items-q.limit.Items), s.to-s.from, q.items-1)
+		n := min(max(1, q.items-q.size.items()), s.to-s.from, q.items-1)
 		lost := s.lost + uint64(n)
 		q.stats.Dropped += uint64(n)
 		last := s.run.Number(s.from + n - 1)
@@ -213,9 +232,10 @@ func (q *Queue) dropOldest() {
 
 // advance removes n items from s, which must be the first span.
 func (q *Queue) advance(s *span, n int) {
+	size := s.run.size(s.from, s.from+n)
 	q.items -= n
-	q.slack = max(0, q.slack-n)
-	q.bytes -= s.run.size(s.from, s.from+n)
+	q.bytes -= size
+	q.size.release(n, size)
 	s.from += n
 	s.lost = 0
 	if s.from < s.to {
@@ -235,17 +255,18 @@ func (q *Queue) advance(s *span, n int) {
 func (q *Queue) AddCredit(items, bytes int) {
 	q.inFlight.Items = max(0, q.inFlight.Items-items)
 	q.inFlight.Bytes = max(0, q.inFlight.Bytes-bytes)
+	q.window.release(items, bytes)
 }
 
-// SetWindow replaces the limit on what may be sent but not yet consumed.
-func (q *Queue) SetWindow(window Limits) { q.window = window }
+// SetWindow replaces the limit on what may be sent but not yet consumed. If more is in flight, the window shrinks gradually.
+func (q *Queue) SetWindow(window Limits) { q.window.resize(window, q.inFlight) }
 
 // Ready reports whether Dequeue would return a batch.
 func (q *Queue) Ready() bool {
 	if q.items == 0 {
 		return q.lost > 0
 	}
-	return q.inFlight.Items < q.window.Items && (q.inFlight.Bytes < q.window.Bytes || q.inFlight.Items == 0)
+	return q.inFlight.Items < q.window.items() && (q.inFlight.Bytes < q.window.bytes() || q.inFlight.Items == 0)
 }
 
 // Chunk is the range [From, To) of a run's items.
@@ -311,8 +332,8 @@ func (q *Queue) Dequeue(dst []Chunk, max int) ([]Chunk, Batch, bool) {
 
 // sendable returns how many items of s fit into the remaining credit and into max bytes. The result is at least 1.
 func (q *Queue) sendable(s *span, max int) int {
-	n := min(s.to-s.from, q.window.Items-q.inFlight.Items)
-	max = min(max, q.window.Bytes-q.inFlight.Bytes)
+	n := min(s.to-s.from, q.window.items()-q.inFlight.Items)
+	max = min(max, q.window.bytes()-q.inFlight.Bytes)
 	if s.run.size(s.from, s.from+n) <= max {
 		return n
 	}

@@ -18,6 +18,7 @@ type Run struct {
 	Traces  []Trace  // trace contexts in item order; nil if there are none
 	Key     string   // key of the only item; see Single
 
+	base       Mark  // what precedes the first item in the run whose Marks this one shares; see Slice
 	lastPrefix uint8 // size of the last item's length prefix
 }
 
@@ -83,6 +84,15 @@ func (r *Run) Number(i int) uint64 {
 // Last returns the number of the last item.
 func (r *Run) Last() uint64 { return r.Number(len(r.Marks) - 1) }
 
+// Slice returns a run of the items in [i, j), which shares the memory of r. The numbers of r must be consecutive.
+func (r *Run) Slice(i, j int) *Run {
+	part := &Run{First: r.Number(i), Buf: r.Bytes(i, j), Marks: r.Marks[i:j], Traces: r.AppendTraces(nil, i, j, 0), base: r.before(i)}
+	if len(r.Keys) > 0 {
+		part.Keys = r.Keys[i:j]
+	}
+	return part
+}
+
 // filter returns a copy of the items from index from on whose keys are in the set. Copying keeps a consumer that wants
 // few items from retaining the whole run.
 func (r *Run) filter(from int, keys map[uint64]struct{}) *Run {
@@ -104,12 +114,12 @@ func (r *Run) filter(from int, keys map[uint64]struct{}) *Run {
 	return filtered
 }
 
-// start returns the offset of item i in Buf.
-func (r *Run) start(i int) uint32 {
+// before returns the mark that precedes item i.
+func (r *Run) before(i int) Mark {
 	if i == 0 {
-		return 0
+		return r.base
 	}
-	return r.Marks[i-1].End
+	return r.Marks[i-1]
 }
 
 // Bytes returns the items in [i, j) in wire format.
@@ -117,7 +127,8 @@ func (r *Run) Bytes(i, j int) []byte {
 	if i == j {
 		return nil
 	}
-	return r.Buf[r.start(i):r.Marks[j-1].End:r.Marks[j-1].End]
+	start, end := r.before(i).End-r.base.End, r.Marks[j-1].End-r.base.End
+	return r.Buf[start:end:end]
 }
 
 // size returns the length of Bytes(i, j).
@@ -125,7 +136,7 @@ func (r *Run) size(i, j int) int {
 	if i == j {
 		return 0
 	}
-	return int(r.Marks[j-1].End - r.start(i))
+	return int(r.Marks[j-1].End - r.before(i).End)
 }
 
 // Payload returns the size of the items in [i, j), without length prefixes.
@@ -133,11 +144,7 @@ func (r *Run) Payload(i, j int) int {
 	if i == j {
 		return 0
 	}
-	before := uint32(0)
-	if i > 0 {
-		before = r.Marks[i-1].Payload
-	}
-	return int(r.Marks[j-1].Payload - before)
+	return int(r.Marks[j-1].Payload - r.before(i).Payload)
 }
 
 // Cut splits off the first item of b, which is in wire format. It returns false if b does not start with a complete

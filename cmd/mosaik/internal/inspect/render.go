@@ -71,7 +71,7 @@ func Overview(n status.Network) string {
 	}
 	incidents := diagnose.FindIncidents(n.Groups)
 	n = withoutIncidents(foldLags(n), incidents)
-	notes := slices.Concat(incidentNotes(n, incidents), nodeNotes(n), functionNotes(n))
+	notes := slices.Concat(incidentNotes(n, incidents), nodeNotes(n), backpressureNotes(n), functionNotes(n))
 	for _, g := range n.Groups {
 		if g.Replaced {
 			continue // A replaced group is not a fault.
@@ -139,6 +139,9 @@ func actions(n status.Network) (out []string) {
 		if !g.Replaced {
 			codes = append(append(codes, g.Code), g.NoteCodes...)
 		}
+	}
+	if len(backpressureNotes(n)) > 0 {
+		codes = append(codes, status.CodeBackpressure)
 	}
 	// Restored hosts open their run-time collections last, so an old host reports only a lost quorum for those.
 	if slices.Contains(codes, status.CodeRestoreBlocked) {
@@ -287,7 +290,20 @@ func Streams(n status.Network) string {
 		}
 		out += wrap("  ", notes)
 	}
+	if len(backpressureNotes(n)) > 0 {
+		out += paragraph(wrapActions([]string{"-> " + diagnose.For(status.CodeBackpressure).Text(n.Name)}))
+	}
 	return out
+}
+
+// backpressureNotes returns a note for each producer that a slow consumer blocks.
+func backpressureNotes(n status.Network) (notes []string) {
+	for _, s := range n.Streams {
+		if s.Code == status.CodeBackpressure {
+			notes = append(notes, fmt.Sprintf("stream %s on %s: %s", s.Label(), label(n.Nodes, s.Node), s.Reason))
+		}
+	}
+	return notes
 }
 
 // functionTable returns a table with one row for each handler and each caller.

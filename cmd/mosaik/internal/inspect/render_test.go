@@ -112,6 +112,16 @@ func TestRenderReplacedItems(t *testing.T) {
 	}
 }
 
+func TestRenderBackpressure(t *testing.T) {
+	t.Parallel()
+	n := status.Network{Streams: []status.Stream{{Producer: true, Code: status.CodeBackpressure, Reason: "blocked by the consumer on db2"}}}
+	for _, got := range []string{Overview(n), Streams(n)} {
+		if !strings.Contains(got, "db2") || !strings.Contains(got, "KeepLatest") {
+			t.Errorf("want the consumer and the policies for live data, got\n%s", got)
+		}
+	}
+}
+
 func TestRenderAvoidedHandler(t *testing.T) {
 	t.Parallel()
 	n := status.Network{Functions: []status.Function{{Name: "quote", Refusals: "b: avoided"}}}

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
+	"github.com/mosaik-go/mosaik/internal/bridge/streamtag"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -86,6 +87,7 @@ func Publish(ctx context.Context, c Config) error {
 		return err
 	}
 	defer net.Close()
+	defer context.AfterFunc(ctx, func() { net.Close() })() // Closing only the producer would wait for a paused consumer.
 	switch c.Format {
 	case Any:
 		return publishAny(ctx, net, c)
@@ -276,7 +278,7 @@ func scanLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed ch
 // Subscribe prints each item to c.Out until ctx is canceled or it has printed c.Count items. Canceling ctx is not an
 // error.
 func Subscribe(ctx context.Context, c Config) error {
-	net, err := mosaik.New(ctx, c.Network, c.nodeOptions()...)
+	net, err := mosaik.New(ctx, c.Network, append(c.nodeOptions(), mosaik.WithTags(streamtag.Command))...)
 	if err != nil {
 		return err
 	}
@@ -343,7 +345,7 @@ func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show f
 
 // ignoreCancel returns nil if err results from canceling ctx, and err otherwise.
 func ignoreCancel(ctx context.Context, err error) error {
-	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, mosaik.ErrClosed)) {
 		return nil
 	}
 	return err

@@ -1,0 +1,74 @@
+package web
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
+	"github.com/mosaik-go/mosaik/streams"
+)
+
+// The server keeps an unused producer open until a paused consumer has received the published items.
+func TestPublishedItemsWaitForPausedConsumer(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		if !vtime.Active() {
+			t.Skip("it waits for minutes")
+		}
+		const count = 5
+		program, gateway := twoNodes(t)
+		in := must[*streams.Consumer[int]](t)(streams.Consume[int](program, streams.Named("numbers"), streams.BufferSize(1)))
+		c := serve(t, gateway)
+		for i := range count {
+			c.want(200, "", "POST", "api/streams/numbers", strconv.Itoa(i))
+		}
+		time.Sleep(handleIdleTimeout + time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for i := range count {
+			if v, err := in.Recv(ctx); err != nil || v != i {
+				t.Fatalf("received %v, %v, want %d", v, err, i)
+			}
+		}
+	})
+}
+
+// A subscriber that stops reading does not block the producer. It is disconnected, and gets a gap when it resumes.
+func TestPausedSubscriberDoesNotBlockStream(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		if !vtime.Active() {
+			t.Skip("it waits for the write timeout, and the buffers of a socket may hold all items")
+		}
+		program, gateway := twoNodes(t)
+		p := must[*streams.Producer[string]](t)(streams.Produce[string](program, streams.Named("s"), streams.BufferSize(1)))
+		h := Handler(gateway).(*server)
+		c := serveHandler(t, gateway, h)
+		first := c.follow("", "streams/s")
+		first.expect("ready")
+		first.stop()
+		conn := c.dial()
+		fmt.Fprint(conn, "GET /api/follow?of=streams%2Fs HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		if line, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
+			t.Fatalf("got %q, %v", line, err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		item := strings.Repeat("x", maxFeedBytes/16)
+		for range 24 {
+			if err := p.Send(ctx, item); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(h.limits.writeTimeout + 5*time.Second)
+		if n := h.subscribers.Load(); n != 0 {
+			t.Errorf("%d subscribers are still connected", n)
+		}
+		c.follow(first.id, "streams/s").expect(`"kind":"gap","lost":`)
+	})
+}
