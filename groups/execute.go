@@ -75,9 +75,11 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 //
 // Both kinds wait while the state machine applies commands, up to 512 at a time, or takes a snapshot. This wait is
 // short unless the state machine is slow. If ctx is done first, the query fails with the context's error.
-// Queries also wait while the member restores its stored snapshot after a restart, or replaces a state that does not fit
-// twice into the node's memory limit. While it replays its log after a restart, a weak query can return an older state
-// than before the restart.
+// Queries also wait while the member replaces a state that does not fit twice into the node's memory limit.
+//
+// After a restart, a weak query waits until the member has restored its stored snapshot and replayed its log, which needs no
+// quorum. After a crash, only a leader can confirm the last commands in that log. The query waits for one for up to twice
+// [Consensus.ElectionTimeout], and then reads the state without them.
 //
 // The state machine's Query method runs in the caller's goroutine, concurrently with other queries.
 func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency) (Result[R], error) {
@@ -90,6 +92,9 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 	case Weak:
 		if err := g.host.Err(); err != nil {
 			return none, notApplied(op, err)
+		}
+		if err := g.host.AwaitReplay(ctx); err != nil {
+			return none, g.queryWaitError(op, err)
 		}
 		res, err := g.adapter.query(ctx, g.host.Done(), q)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
-	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.
@@ -23,15 +22,7 @@ func (a *adapter[C, Q, R]) ReleaseState() {
 	a.index = index
 }
 
-// AwaitRestore implements host.RestoreAwaiter.
-func (a *adapter[C, Q, R]) AwaitRestore() {
-	// Opening a collection and its local reads take no context, so they must not wait for as long as a restore can take.
-	if _, isCollection := any(a.machine).(grouphistory.Collection); !isCollection {
-		a.blockQueries()
-	}
-}
-
-// blockQueries makes queries wait until another state machine is installed. The caller must hold mu, unless the group has not started.
+// blockQueries makes queries wait until another state machine is installed. The caller must hold mu.
 func (a *adapter[C, Q, R]) blockQueries() {
 	if a.released == nil {
 		a.released = make(chan struct{})

@@ -191,6 +191,9 @@ func (r *Replica) respond(responses []*raftpb.Message) {
 // Applied implements Engine. Raft is notified once all entries of a MsgStorageApply have been applied.
 func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	r.advance(now)
+	if r.replay != nil && raftIndex != 0 {
+		r.replay.restoring = false // the driver restores the snapshot before it applies anything
+	}
 	ofEarlierHistory := raftIndex <= r.offset // the driver may still be applying a history that this member has left
 	if !r.inHistory() || r.fatal != nil || ofEarlierHistory {
 		return

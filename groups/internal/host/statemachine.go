@@ -43,12 +43,6 @@ type Closer interface {
 	Close()
 }
 
-// RestoreAwaiter is an optional interface of a [StateMachine] that hides its initial state after a restart.
-type RestoreAwaiter interface {
-	// AwaitRestore is called before the group starts, if its first task is to restore a stored snapshot.
-	AwaitRestore()
-}
-
 // supervisor watches the application's state machine. It converts its panics into errors, detects its slow calls, and
 // records whether it caused the failure of the group.
 type supervisor struct {
