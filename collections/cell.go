@@ -116,17 +116,22 @@ func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 	return watch[empty, T](ctx, r.handle, from)
 }
 
-// Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed.
-func (r *OnceReader[T]) Wait(ctx context.Context) (_ T, err error) {
+// Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed, and with [ErrTypeMismatch] if
+// T cannot hold the value.
+func (r *OnceReader[T]) Wait(ctx context.Context) (v T, err error) {
 	defer r.local.Base().StartCall(&ctx, "wait").End(&err)
 	for {
 		committed := r.When().group.Committed()
-		if v, ok := r.Load(); ok {
-			return v, nil
+		row, err := r.local.Cell(ctx)
+		if row != nil {
+			err = row.Decode(nil, nil, &v)
+			return v, err
 		}
-		if _, err := committed.Changed(ctx); err != nil {
-			var none T
-			return none, err
+		if err == nil {
+			_, err = committed.Changed(ctx)
+		}
+		if err != nil {
+			return v, err
 		}
 	}
 }

@@ -103,17 +103,20 @@ func (o *OnceClient[T]) Load(ctx context.Context) (T, bool, error) {
 }
 
 // Wait blocks until the value is set and returns it. It fails if ctx is done, the client is closed, or its type is
-// incompatible with the collection.
+// incompatible with the collection or cannot hold the value.
 func (o *OnceClient[T]) Wait(ctx context.Context) (v T, err error) {
 	defer o.collection.StartCall(&ctx, "wait").End(&err)
-	set := false
+	var row *engine.Row
 	err = o.core.Changes(ctx, 0, true, func(e *engine.Event) bool {
-		set = e.Kind == replica.ChangePut && e.New.Read(nil, nil, &v)
-		return !set
+		if e.Kind == replica.ChangePut {
+			row = &e.New
+		}
+		return row == nil
 	})
-	if !set {
-		err = cmp.Or(err, context.Cause(ctx), ErrClosed)
+	if row == nil {
+		return v, cmp.Or(err, context.Cause(ctx), ErrClosed)
 	}
+	err = row.Decode(nil, nil, &v)
 	return v, err
 }
 

@@ -148,8 +148,9 @@ func (w *ClientWhen) Offline(ctx context.Context) error { return w.client.AwaitO
 func fetchValue[V any](ctx context.Context, c client.Handle, q client.RowQuery) (out Outcome[V], err error) {
 	f, err := c.Fetch(ctx, q)
 	out.Version = f.Version
-	if err == nil {
-		out.OK, err = f.Decode(nil, nil, &out.Value)
+	if err == nil && f.Found {
+		err = f.Decode(nil, nil, &out.Value)
+		out.OK = err == nil
 	}
 	return out, err
 }

@@ -15,7 +15,8 @@ type KeyValue[K, V any] struct {
 }
 
 // Page is a part of a collection, as of one version. It has up to the requested number of items, and ends after 4 MiB of
-// encoded data. It omits elements that the client's types cannot hold.
+// encoded data. If the client's types cannot hold an element, the call returns an [ErrTypeMismatch] together with a page of the
+// other elements.
 type Page[T any] struct {
 	Items []T
 	// More reports whether further items follow. Items is then not empty.
@@ -61,35 +62,38 @@ func (q *PageQuery[K]) request() (r client.PageRequest) {
 	return r
 }
 
-// itemDecoder decodes the element at a position of a page. It returns false if the client's types cannot hold it.
-type itemDecoder[T any] func(position int, f *client.Fetched) (T, bool)
+// itemDecoder decodes the element at a position of a page. It fails if the client's types cannot hold it.
+type itemDecoder[T any] func(position int, f *client.Fetched) (T, error)
 
 // readPage reads one page.
 //
 //go:noinline
 func readPage[T any](ctx context.Context, c client.Handle, r client.PageRequest, decode itemDecoder[T]) (Page[T], error) {
 	var items []T
+	var mismatch error
 	p, err := c.Pages(ctx, r, func(position int, f *client.Fetched) bool {
-		if item, ok := decode(position, f); ok {
+		item, err := decode(position, f)
+		if err == nil {
 			items = append(items, item)
+		} else if mismatch == nil {
+			mismatch = err
 		}
 		return true
 	}, func() bool { return len(items) == 0 })
 	if err != nil {
 		return Page[T]{}, err
 	}
-	return Page[T]{items, p.More, p.Next, p.Cursor, p.Version, p.Resume}, nil
+	return Page[T]{items, p.More, p.Next, p.Cursor, p.Version, p.Resume}, mismatch
 }
 
-// readAll reads page after page. An error is the last item.
+// readAll reads page after page. An error is the last item, unless it is from decode.
 //
 //go:noinline
 func readAll[T any](ctx context.Context, c client.Handle, r client.PageRequest, decode itemDecoder[T]) iter.Seq2[T, error] {
 	r.All = true
 	return func(yield func(T, error) bool) {
 		_, err := c.Pages(ctx, r, func(position int, f *client.Fetched) bool {
-			item, ok := decode(position, f)
-			return !ok || yield(item, nil)
+			return yield(decode(position, f))
 		}, func() bool { return true })
 		if err != nil {
 			yield(*new(T), err)
@@ -103,8 +107,9 @@ func readAll[T any](ctx context.Context, c client.Handle, r client.PageRequest, 
 func readChanges[K comparable, V any](ctx context.Context, c client.Handle, from Version, decode func(*engine.Event) (Change[K, V], bool)) iter.Seq2[Change[K, V], error] {
 	return func(yield func(Change[K, V], error) bool) {
 		err := c.Changes(ctx, from, false, func(e *engine.Event) bool {
-			change, ok := decode(e)
-			return !ok || yield(change, nil)
+			e.ReportsErr = true
+			change, _ := decode(e)
+			return yield(change, e.Err)
 		})
 		if err != nil {
 			yield(Change[K, V]{}, err)

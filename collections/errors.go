@@ -25,6 +25,12 @@ var (
 	ErrAccessDenied = routing.ErrAccessDenied
 )
 
+// ErrListingAborted reports that a client's loop over a list or a queue cannot continue without missing or repeating elements.
+// A list was cleared or had more than 16,384 insertions and removals since the previous page, the member has started from a
+// later snapshot, or a merge or a restore has replaced the writes that the loop has seen. Start the loop again, or read a snapshot
+// with Changes or Export.
+var ErrListingAborted = fault.ErrListingAborted
+
 // ErrSuperseded reports that a running job was replaced or removed. It wraps [ErrLost]. No job with
 // the same key starts during its lease, which Extend still extends. The worker should stop and then settle the job in any
 // way, so that a replacement starts immediately.

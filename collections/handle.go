@@ -88,10 +88,16 @@ func (h *handle) Version() Version { return h.local.Version() }
 func (h *handle) Resume() Version { return h.local.Resume() }
 
 // Strong waits until this node has applied every write that was committed before the call, which makes the following
-// reads linearizable. It returns the errors of a strong query on a group.
+// reads linearizable. It returns the errors of a strong query on a group, and fails with [ErrTypeMismatch] if the handle's
+// types are incompatible with the collection.
 //
 //go:noinline
-func (h *handle) Strong(ctx context.Context) error { return h.local.Strong(ctx) }
+func (h *handle) Strong(ctx context.Context) error {
+	if err := h.local.Strong(ctx); err != nil {
+		return err
+	}
+	return h.local.CheckSchema()
+}
 
 // When returns methods that wait for conditions of the collection.
 //

@@ -113,9 +113,9 @@ func (l *KeyedLockClient) Holder(ctx context.Context, key string) (string, bool,
 	return out.Value.Holder, out.OK, err
 }
 
-func decodeHolder(position int, f *client.Fetched) (KeyValue[string, string], bool) {
-	e, ok := decodeKeyValue[string, LockHolding](position, f)
-	return KeyValue[string, string]{e.Key, e.Value.Holder}, ok
+func decodeHolder(position int, f *client.Fetched) (KeyValue[string, string], error) {
+	e, err := decodeKeyValue[string, LockHolding](position, f)
+	return KeyValue[string, string]{e.Key, e.Value.Holder}, err
 }
 
 // Holders returns the held keys in order, each with the name of its holder, page by page; see [MapClient.All].

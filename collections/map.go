@@ -11,8 +11,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// MapReader is a read-only handle to a replicated map. Its methods are safe for concurrent use. Reads are local and do
-// not block. They may be stale; see [MapReader.Strong].
+// MapReader is a read-only handle to a replicated map. Its methods are safe for concurrent use. Reads are local and may
+// be stale; see [MapReader.Strong]. After a restart, they wait until the node has replayed its own store, as [groups.Group.Query]
+// describes. They skip the entries that V cannot hold, which Status reports.
 type MapReader[K comparable, V any] struct{ *handle }
 
 // Map is a replicated map that this node reads and writes.
@@ -94,12 +95,13 @@ func (r *MapReader[K, V]) Values() iter.Seq[V] {
 
 // Watch returns the changes after a version in order, and waits for further changes. The loop exits when ctx is done or
 // the handle is closed. If from is zero, the loop starts with the current elements. Use [WithReady] to learn when they are complete.
+// Unless the replica already has the version from, the loop first waits until the collection is online.
 //
 // A slow loop does not delay writes or other readers. Each node retains the latest changes, up to 16,384 changes or 4
 // MiB. A loop that needs older changes receives a [Reset] followed by the current elements. The same happens when its
 // node installs a snapshot from another member.
 //
-// Watch yields nothing if the handle's types are incompatible with the collection; [When.Online] reports that. If
+// The loop ends with a logged warning if the handle's types are incompatible with the collection; [When.Online] reports that. If
 // another version of the program writes a value that V cannot hold, Watch reports the element as deleted, because reads
 // omit it. In a Vec, Watch reports the zero value instead.
 func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, V]] {

@@ -17,7 +17,7 @@ import (
 // Reads are linearizable, unless their context comes from [WithStaleReads]. If the member fails or loses its quorum, calls
 // continue at another member, and each write takes effect once. A call fails with groups.ErrOffline or, if it has sent a
 // write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember]
-// and [ErrAccessDenied].
+// and [ErrAccessDenied]. A read of an entry that K or V cannot hold fails with [ErrTypeMismatch].
 //
 // See docs/guide/clients.md for the manual.
 type MapClient[K comparable, V any] struct {
@@ -52,9 +52,9 @@ func (m *MapClient[K, V]) Lookup(ctx context.Context, key K) (Outcome[V], error)
 	return fetchValue[V](ctx, m.core, client.RowQuery{Key: &key})
 }
 
-func decodeKeyValue[K, V any](_ int, f *client.Fetched) (e KeyValue[K, V], ok bool) {
-	ok = f.Read(&e.Key, nil, &e.Value)
-	return e, ok
+func decodeKeyValue[K, V any](_ int, f *client.Fetched) (e KeyValue[K, V], err error) {
+	err = f.Decode(&e.Key, nil, &e.Value)
+	return e, err
 }
 
 // Page returns one page of entries in key order.
@@ -63,7 +63,10 @@ func (m *MapClient[K, V]) Page(ctx context.Context, q PageQuery[K]) (Page[KeyVal
 }
 
 // All returns the entries in key order. It reads them page by page, so it is not a snapshot: it returns each key that exists
-// throughout the loop exactly once, and may or may not show concurrent writes. An error ends the loop.
+// throughout the loop exactly once, and may or may not show concurrent writes.
+//
+// An entry that V cannot hold is returned with its key and an [ErrTypeMismatch], and the loop may continue. Any other error ends
+// the loop.
 func (m *MapClient[K, V]) All(ctx context.Context) iter.Seq2[KeyValue[K, V], error] {
 	return readAll(ctx, m.core, client.PageRequest{}, decodeKeyValue[K, V])
 }
@@ -86,8 +89,8 @@ func (m *MapClient[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chan
 	return m.writer.Watch(ctx, from)
 }
 
-// Changes is like Watch, but ends when it has delivered all changes that were committed before the call. An error ends the
-// loop. With from zero, it returns a consistent snapshot of the map.
+// Changes is like Watch, but ends when it has delivered all changes that were committed before the call. With from zero, it
+// returns a consistent snapshot of the map. It reports errors like [MapClient.All].
 func (m *MapClient[K, V]) Changes(ctx context.Context, from Version) iter.Seq2[Change[K, V], error] {
 	return readChanges(ctx, m.core, from, decodeChange[K, V])
 }

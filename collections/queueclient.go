@@ -55,8 +55,9 @@ func (q *PriorityQueueClient[P, K, V]) fetch(ctx context.Context, query client.R
 	f, err := q.core.Fetch(ctx, query)
 	var e Entry[P, K, V]
 	out.Version = f.Version
-	if err == nil {
-		out.OK, err = f.Decode(&e.Key, &e.Priority, &e.Value)
+	if err == nil && f.Found {
+		err = f.Decode(&e.Key, &e.Priority, &e.Value)
+		out.OK = err == nil
 	}
 	if out.OK {
 		out.Value = jobInfoOf(e, &f.Job)
@@ -85,13 +86,14 @@ func (q *PriorityQueueClient[P, K, V]) Policy(ctx context.Context) (JobPolicy, e
 	return JobPolicy(jobqueue.JobPolicyOf(p)), nil
 }
 
-func (q *PriorityQueueClient[P, K, V]) decodeEntry(_ int, f *client.Fetched) (Entry[P, K, V], bool) {
-	return q.writer.entry(&f.Row)
+func (q *PriorityQueueClient[P, K, V]) decodeEntry(_ int, f *client.Fetched) (e Entry[P, K, V], err error) {
+	err = f.Decode(&e.Key, &e.Priority, &e.Value)
+	return e, err
 }
 
-func (q *PriorityQueueClient[P, K, V]) decodeJob(_ int, f *client.Fetched) (JobInfo[P, K, V], bool) {
-	e, ok := q.writer.entry(&f.Row)
-	return jobInfoOf(e, &f.Job), ok
+func (q *PriorityQueueClient[P, K, V]) decodeJob(position int, f *client.Fetched) (JobInfo[P, K, V], error) {
+	e, err := q.decodeEntry(position, f)
+	return jobInfoOf(e, &f.Job), err
 }
 
 // Page returns one page of entries with their job states.
@@ -101,7 +103,8 @@ func (q *PriorityQueueClient[P, K, V]) Page(ctx context.Context, query JobQuery)
 	return readPage(ctx, q.core, r, q.decodeJob)
 }
 
-// Jobs returns all entries in the order in which Take considers them, page by page; see [MapClient.All].
+// Jobs returns all entries in the order in which Take considers them, page by page; see [MapClient.All] and
+// [ErrListingAborted].
 func (q *PriorityQueueClient[P, K, V]) Jobs(ctx context.Context) iter.Seq2[JobInfo[P, K, V], error] {
 	return readAll(ctx, q.core, client.PageRequest{}, q.decodeJob)
 }

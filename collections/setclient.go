@@ -37,9 +37,9 @@ func (s *SetClient[T]) Lookup(ctx context.Context, v T) (Outcome[T], error) {
 	return Outcome[T]{Value: v, OK: f.Found, Version: f.Version}, err
 }
 
-func decodeElement[T any](_ int, f *client.Fetched) (v T, ok bool) {
-	ok = f.Read(&v, nil, nil)
-	return v, ok
+func decodeElement[T any](_ int, f *client.Fetched) (v T, err error) {
+	err = f.Decode(&v, nil, nil)
+	return v, err
 }
 
 // Page returns one page of elements in order.

@@ -42,9 +42,9 @@ func (v *VecClient[T]) Back(ctx context.Context) (T, bool, error) {
 	return found(fetchValue[T](ctx, v.core, client.RowQuery{Selector: exchange.RowByIndex, Index: replica.Last}))
 }
 
-func decodePositioned[T any](position int, f *client.Fetched) (e KeyValue[int, T], ok bool) {
-	e.Key, ok = position, f.Read(nil, nil, &e.Value)
-	return e, ok
+func decodePositioned[T any](position int, f *client.Fetched) (e KeyValue[int, T], err error) {
+	e.Key, err = position, f.Decode(nil, nil, &e.Value)
+	return e, err
 }
 
 // Page returns the elements from a position on, each with its position. limit is as in [PageQuery].
@@ -53,8 +53,8 @@ func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue
 }
 
 // All returns the elements in order, each with its position at the time of its page. It returns each element that exists
-// throughout the loop exactly once, unless Swap moves it, or the member lacks the insertions and removals since the previous page.
-// It omits the elements that are appended during the loop. Use Changes from version zero for a snapshot. An error ends the loop.
+// throughout the loop exactly once, unless Swap moves it, or it fails with [ErrListingAborted]. It omits the elements that are
+// appended during the loop. Use Changes from version zero for a snapshot. See [MapClient.All] for other errors.
 func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
 	return readAll(ctx, v.core, client.PageRequest{}, decodePositioned[T])
 }

@@ -1,8 +1,12 @@
 package collections_test
 
 import (
+	"iter"
+	"strconv"
+	"sync"
 	"testing"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -53,4 +57,50 @@ func TestVecClientAllBesideRemovals(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A client's loop fails instead of skipping elements if the member cannot continue after the previous page.
+func TestListingAborts(t *testing.T) {
+	t.Parallel()
+	const count = 1500 // two pages
+	t.Run("busy list", func(t *testing.T) {
+		localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
+			list := must(collections.NewVec[int](member, "list"))
+			must(list.Extend(t.Context(), make([]int, count)...))
+			checkIs(t, listBeside(must(collections.NewVecClient[int](client, "list")).All(t.Context()), func() {
+				must(list.PopFront(t.Context()))
+				must(list.Extend(t.Context(), make([]int, 50_000)...))
+			}), collections.ErrListingAborted)
+		})
+	})
+	t.Run("queue in another history", func(t *testing.T) {
+		localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
+			fill := func() handle {
+				q := must(collections.NewPriorityQueue[int, string, int](member, "jobs"))
+				entries := make([]collections.Entry[int, string, int], count)
+				for i := range entries {
+					entries[i].Key = strconv.Itoa(i)
+				}
+				must(q.PushAll(t.Context(), entries...))
+				return q
+			}
+			q := fill()
+			checkIs(t, listBeside(must(collections.NewPriorityQueueClient[int, string, int](client, "jobs")).Jobs(t.Context()), func() {
+				checkNoError(t, q.Close())
+				fill()
+			}), collections.ErrListingAborted)
+		})
+	})
+}
+
+// listBeside calls change after the first item of a listing, and returns the error of the listing.
+func listBeside[T any](items iter.Seq2[T, error], change func()) error {
+	change = sync.OnceFunc(change)
+	for _, err := range items {
+		if err != nil {
+			return err
+		}
+		change()
+	}
+	return nil
 }

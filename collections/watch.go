@@ -40,8 +40,7 @@ func (k ChangeKind) String() string {
 // follows the initial elements, even if there are none, and the elements after each [Reset]. A loop that resumes from a position
 // receives it after the changes that it has missed. Ready has only a Version and a Resume.
 //
-// Such a loop first waits until the collection is online. It ends with a logged warning if the handle's types are incompatible with
-// the collection. Pass the context only to loops that expect Ready.
+// Ready is delivered only after the collection has been online. Pass the context only to loops that expect Ready.
 func WithReady(ctx context.Context) context.Context {
 	return context.WithValue(ctx, engine.ReadyKey{}, true)
 }

@@ -103,3 +103,20 @@ func TestWatchWithWrongTypeLogsReason(t *testing.T) {
 		}
 	})
 }
+
+// A new replica replays the log, but its watches start with the current elements.
+func TestWatchOmitsDeletedEntries(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		first := openCounters(t, net.Node(0))
+		must(first.Put(t.Context(), "deleted", 1))
+		must(first.Put(t.Context(), "k", 2))
+		must(first.Delete(t.Context(), "deleted"))
+		late := must(collections.NewMap[string, int](net.Node(1), "m"))
+		const ofNoHistory = ^collections.Version(0)
+		all, key := collectChanges(late.Watch(t.Context(), 0)), collectChanges(late.WatchKey(t.Context(), "deleted", 0))
+		reset := collectChanges(late.Watch(t.Context(), ofNoHistory))
+		time.Sleep(10 * time.Second)
+		expect(t, "[put k 0>2] [] [reset put k 0>2]")(all(), key(), reset())
+	})
+}

@@ -198,7 +198,7 @@ func codeOf(err error) functions.Code {
 		return functions.FailedPrecondition
 	case isAny(groups.ErrAccessMismatch, collections.ErrAccessDenied):
 		return functions.PermissionDenied
-	case isAny(collections.ErrLost):
+	case isAny(collections.ErrLost, collections.ErrListingAborted):
 		return functions.Aborted
 	case isAny(collections.ErrQueueFull, groups.ErrOverloaded):
 		return functions.ResourceExhausted

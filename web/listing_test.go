@@ -157,7 +157,7 @@ func TestListingsBesideChanges(t *testing.T) {
 	}
 }
 
-// A listing ends although its loop replaces each element with a new one at the end, or reloads the whole list.
+// A listing ends although its loop replaces each element with a new one at the end.
 func TestListingEnds(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
@@ -191,10 +191,27 @@ func TestListingEnds(t *testing.T) {
 				}
 			})
 		}
-		run(list, func([]string) {
-			c.want(200, "", "POST", "api/lists/c/clear", "")
-			fill(list)
-		})
+	})
+}
+
+// A listing of a list fails if the member cannot follow the elements since the previous page.
+func TestListingThatHasLostItsPlace(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1).Node(0)
+		list := must[*collections.Vec[string]](t)(collections.NewVec[string](net, "c"))
+		extend := func(n int) { must[collections.Outcome[int]](t)(list.Extend(t.Context(), make([]string, n)...)) }
+		c, l := serve(t, net), listing{path: "api/lists/c?", field: "elements"}
+		for _, change := range []func(){
+			func() { c.want(200, "", "POST", "api/lists/c/clear", "") },
+			func() { extend(50_000) },
+		} {
+			extend(5)
+			_, after := l.page(c, 2, "")
+			c.want(200, "", "POST", "api/lists/c/pop", "")
+			change()
+			c.want(409, `"code":"aborted"`, "GET", l.path+"after="+after, "")
+		}
 	})
 }
 

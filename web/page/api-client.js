@@ -60,7 +60,7 @@ export class Pager {
 
 /**
  * @typedef {{value?: any, json?: string, etag?: string | null, missing?: boolean, trimmed?: {oldest: number}, changed?: boolean,
- *     misdirected?: boolean, lost?: boolean}} Response
+ *     misdirected?: boolean, aborted?: boolean, lost?: boolean}} Response
  */
 
 // ApiClient sends the requests of one view. A subclass implements load, which fetches the data of the view and returns
@@ -178,6 +178,9 @@ export class ApiClient {
 			}
 			if (reading && response.status === 410 && result?.oldest) {
 				return { trimmed: result };
+			}
+			if (reading && result?.code === "aborted") {
+				return { aborted: true };
 			}
 			const uncertain = !reading && this.attempt?.uncertain; // An earlier attempt may have been applied.
 			if (response.status === 409 && !uncertain && server && server !== (headers["Mosaik-Server"] ?? server)) {

@@ -61,7 +61,13 @@ export class QueueClient extends ApiClient {
 		if (countOf(stats, this.state) === 0) { // The member would scan the whole queue.
 			return { entries: [] };
 		}
-		return (await this.send("GET", this.state === "completed" ? `/jobs/completed${query(page)}` : query({ ...page, state: this.state })))?.value;
+		const response = await this.send("GET", this.state === "completed" ? `/jobs/completed${query(page)}` : query({ ...page, state: this.state }));
+		if (response?.aborted && page.after) { // The cursor would fail on every reload.
+			this.pager = new Pager();
+			this.notice = "The queue was restored or merged, so the listing starts again.";
+			return this.readJobs(stats);
+		}
+		return response?.value;
 	}
 
 	/** @param {string} key */

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -44,20 +43,6 @@ type Fetched struct {
 	Job     replica.JobRow
 	Found   bool
 	Version groups.Index
-}
-
-// Decode is engine.Row.Read with an error. An element that the handle's types cannot hold counts as missing, as in the reads of
-// a replica.
-func (f *Fetched) Decode(key, priority, value any) (ok bool, err error) {
-	if !f.Found || f.Read(key, priority, value) {
-		return f.Found, nil
-	}
-	if value != nil {
-		if err = f.DecodeValue(value); errors.Is(err, codec.ErrLoss) {
-			err = nil
-		}
-	}
-	return false, fault.NotApplied(err)
 }
 
 // Fetch implements Handle.

@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
+	"reflect"
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -57,6 +59,27 @@ func (r *Row) Read(key, priority, value any) bool {
 		c.Types.Skipped.Add(r.Key, r.value, err)
 	}
 	return err == nil && (value == nil || r.DecodeValue(value) == nil)
+}
+
+// Decode is like Read for a read that returns an error instead of skipping the row. The error matches ErrTypeMismatch.
+func (r *Row) Decode(key, priority, value any) (err error) {
+	c := r.coll.(*Collection)
+	if key != nil {
+		err = c.Types.DecodeKey(r.Key, key)
+	}
+	if err == nil && priority != nil {
+		err = c.PriorityTypes.DecodeKey(r.priority, priority)
+	}
+	if err == nil && value != nil {
+		err = c.Types.DecodeValue(r.Type, r.value, value)
+		if err != nil && key != nil && r.Key != "" {
+			err = fmt.Errorf("key %.80s: %w", fmt.Sprint(reflect.ValueOf(key).Elem()), err)
+		}
+	}
+	if err != nil {
+		return fault.NotApplied(fault.CannotHold(err))
+	}
+	return nil
 }
 
 // ReadJob is like Read for a claimed job. If a decoder panics, it logs the panic and returns false, so that the caller
@@ -178,12 +201,23 @@ type Event struct {
 	At              int
 	Version, Resume groups.Index
 	New, Old        Row // typ is empty if there is no value
+	// ReportsErr makes Read set Err instead of skipping or converting a change whose key or new value the handle's types cannot hold.
+	ReportsErr bool
+	Err        error
 }
 
 // Read decodes a change with the handle's types, which may turn a Put into a Deleted. It returns false if the change
 // cannot be represented and must be skipped.
 func (e *Event) Read(key, newValue, oldValue any) bool {
-	if e.Kind >= replica.ChangePut && e.Kind <= replica.ChangeEvicted && !e.New.Read(key, nil, nil) {
+	if hasKey := e.Kind >= replica.ChangePut && e.Kind <= replica.ChangeEvicted; !hasKey {
+		key = nil
+	}
+	if e.ReportsErr {
+		e.Err = e.New.Decode(key, nil, newValue)
+		_ = e.Old.Decode(nil, nil, oldValue) // the change that wrote this value has reported it
+		return true
+	}
+	if !e.New.Read(key, nil, nil) {
 		return false
 	}
 	before, err := e.Old.DecodeValue(oldValue), e.New.DecodeValue(newValue)

@@ -24,6 +24,7 @@ var wireErrors = []error{
 	fault.ErrAlreadyFinished,
 	groups.ErrMemoryFull,
 	fault.ErrGracePeriod,
+	fault.ErrListingAborted,
 }
 
 // errReserved fills a position of wireErrors that must not be reused.

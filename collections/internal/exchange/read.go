@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 
@@ -28,7 +29,7 @@ const (
 
 // ReadPage reads consecutive rows.
 type ReadPage struct {
-	// From and To select the keys of a table, as in replica.Table.Range. For a queue, see SetPushedBy.
+	// From and To select the keys of a table, as in replica.Table.Range. For a queue, see CursorPosition and SetPushedBy.
 	From, To string
 	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, Token identifies the
 	// version to which Skip refers; members of v0.13 and earlier ignore it.
@@ -79,10 +80,17 @@ func (x *ReadPage) Advance(rows replica.Kind) {
 	case replica.KindList:
 		x.Skip, x.Token = x.Next, x.NextToken
 	case replica.KindQueue:
-		x.Skip, x.Token = 0, x.NextToken
+		x.Skip, x.Token, x.From = 0, x.NextToken, strconv.FormatUint(uint64(x.Resume), 10)
 	default:
 		x.From = x.NextToken + "\x00"
 	}
+}
+
+// CursorPosition returns a position that a member must have reached to continue a queue after Token. It is the Resume of the previous
+// page or the value from SetPushedBy. Members of v0.14 and earlier do not check it.
+func (x *ReadPage) CursorPosition() (position uint64, known bool) {
+	position, err := strconv.ParseUint(cmp.Or(x.To, x.From), 10, 64)
+	return position, err == nil && x.Order != FailureOrder // the cursor of a dead letter has no version
 }
 
 // SetPushedBy makes a page of a queue omit the jobs that were pushed after the Resume of an earlier page. Members of v0.13 and

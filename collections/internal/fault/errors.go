@@ -22,6 +22,7 @@ var (
 	ErrJobFailed         = errors.New("the job has failed")
 	ErrJobUnknown        = errors.New("the queue has no job and no result with this key")
 	ErrKeyReused         = fmt.Errorf("%w: the idempotency key was used for a different request", groups.ErrNotApplied)
+	ErrListingAborted    = errors.New("the listing has lost its place, because the collection has changed too much since the previous page; start it again")
 	ErrLogFull           = fmt.Errorf("%w: the log is full", groups.ErrNotApplied)
 	ErrLost              = errors.New("collections: the lease was lost")
 	ErrNotNumbers        = fmt.Errorf("%w: the values are not numbers", groups.ErrNotApplied)

@@ -36,6 +36,9 @@ type Handle interface {
 	// Scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
 	Scan(keys coding.KeyRange, yield func(*engine.Row) bool)
 
+	// Cell returns the row of a cell or a once, or nil if it has no value.
+	Cell(context.Context) (*engine.Row, error)
+
 	// Transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
 	Transact(ctx context.Context, do TxnFunc) (groups.Index, error)
 

@@ -71,7 +71,7 @@ func consumersOf(i *exchange.LogInfo) []status.LogConsumer {
 
 // logInfo describes a log. It returns false if the state machine stays busy for the timeout.
 func (i *instance) logInfo(timeout time.Duration) (exchange.LogInfo, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(withoutWait, timeout)
 	defer cancel()
 	for _, h := range i.handles() { // a handle may just have been closed
 		if info, err := h.logInfo(ctx, groups.Weak); err == nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -59,6 +60,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	t, logger := coll.Types, coll.NewLogger()
 	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
 	c.closing, c.startClosing = context.WithCancel(context.Background())
+	c.closingSkipsReplay = context.WithValue(c.closing, grouphealth.SkipReplay{}, true)
 	c.Backend = c
 	c.state = c
 	c.Reader = reader
@@ -151,10 +153,15 @@ const closingReadTimeout = 2 * time.Second
 
 // The following methods implement engine.Backend.
 
-func (c *member) inspect(f func(*stateMachine)) {
-	err := c.runQuery(c.closing, queryFunc(f), groups.Weak)
-	if err != nil && c.closing.Err() != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), closingReadTimeout)
+func (c *member) read(f func(*stateMachine)) { c.queryOrClose(c.closing, f) }
+
+func (c *member) inspect(f func(*stateMachine)) { c.queryOrClose(c.closingSkipsReplay, f) }
+
+// queryOrClose runs a weak query with a context that is done once the handle starts to close.
+func (c *member) queryOrClose(closing context.Context, f func(*stateMachine)) {
+	err := c.runQuery(closing, queryFunc(f), groups.Weak)
+	if err != nil && closing.Err() != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(closing), closingReadTimeout)
 		defer cancel()
 		_ = c.runQuery(ctx, queryFunc(f), groups.Weak)
 	}

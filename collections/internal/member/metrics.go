@@ -135,7 +135,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 
 // jobStats summarizes the jobs of a queue. It returns false if the state machine stays busy for the timeout.
 func (i *instance) jobStats(timeout time.Duration) (exchange.JobStats, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(withoutWait, timeout)
 	defer cancel()
 	for _, h := range i.handles() {
 		var stats exchange.JobStats

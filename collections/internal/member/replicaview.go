@@ -31,11 +31,17 @@ type replicaView struct {
 	// closing is done once the handle or its node starts to close.
 	closing      context.Context
 	startClosing context.CancelFunc
+	// closingSkipsReplay is closing with grouphealth.SkipReplay.
+	closingSkipsReplay context.Context
 }
 
 // inspector provides a state machine.
 type inspector interface {
-	// inspect calls f with the state machine, unless the handle is closed. f must not modify it.
+	// read calls f with the state machine, unless the handle is closed. f must not modify it. After a restart, read waits for the
+	// replay of the node's store.
+	read(f func(*stateMachine))
+	// inspect is like read, but does not wait for the replay. It is for opening and closing a handle, for background work, and for
+	// the steps of calls that must end with their context.
 	inspect(f func(*stateMachine))
 }
 
@@ -45,11 +51,16 @@ func (c *replicaView) runQuery(ctx context.Context, q coding.Query, consistency 
 	return err
 }
 
+// awaitReplay waits until read would not wait for the replay.
+func (c *replicaView) awaitReplay(ctx context.Context) error {
+	return c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak)
+}
+
 func (c *replicaView) Length() (n int) {
 	if c.Kind == engine.KindLog {
 		return c.logLength()
 	}
-	c.state.inspect(func(m *stateMachine) {
+	c.state.read(func(m *stateMachine) {
 		n = m.data.Len()
 		if c.Kind.Rows != replica.KindQueue && m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.Now())
@@ -103,6 +114,9 @@ func (c *replicaView) ReadRow(ctx context.Context, checks []replica.Check) (row 
 
 // Export implements engine.Handle.
 func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
+	if err := c.awaitReplay(ctx); err != nil {
+		return err
+	}
 	f := c.frozen()
 	if f == nil {
 		return groups.ErrClosed
@@ -126,13 +140,13 @@ func (c *member) Prepare(context.Context) error {
 // Policy implements Handle.
 func (c *replicaView) Policy() replica.Policy {
 	p := replica.DefaultPolicy
-	c.state.inspect(func(m *stateMachine) { p = m.data.Queue().Policy() })
+	c.state.read(func(m *stateMachine) { p = m.data.Queue().Policy() })
 	return p
 }
 
 // findInQueue returns the row that pick selects, or nil if pick finds no row.
 func (c *replicaView) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) (r *engine.Row) {
-	c.state.inspect(func(m *stateMachine) {
+	c.state.read(func(m *stateMachine) {
 		if x, has := pick(m.data.Queue()); has {
 			r = c.QueueRow(m.data.Schema(), x)
 		}
@@ -142,11 +156,23 @@ func (c *replicaView) findInQueue(pick func(*replica.Queue) (replica.Row, bool))
 
 // Entry implements Handle.
 func (c *replicaView) Entry(key any) *engine.Row {
-	k, err := c.Types.EncodeKey(key)
-	if err != nil {
-		return nil
-	}
-	return c.findInQueue(func(q *replica.Queue) (replica.Row, bool) { return q.Get(k) })
+	return c.findInQueue(func(q *replica.Queue) (replica.Row, bool) {
+		k, err := c.Types.EncodeKey(key) // a JSON handle learns its types during the replay
+		if err != nil {
+			return replica.Row{}, false
+		}
+		return q.Get(k)
+	})
+}
+
+// Cell implements Handle.
+func (c *replicaView) Cell(ctx context.Context) (r *engine.Row, err error) {
+	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
+		if x, ok := m.data.Table().Get(""); ok {
+			r = new(c.RowOf(m.data.Schema(), "", "", x.Value))
+		}
+	}), groups.Weak)
+	return r, err
 }
 
 // Peek implements Handle.
@@ -206,12 +232,9 @@ func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
 
 // Scan implements Handle. It skips expired rows.
 func (c *replicaView) Scan(keys coding.KeyRange, yield func(*engine.Row) bool) {
+	f := c.frozen() // first, because a JSON handle learns its types during the replay
 	from, to, ok := c.Types.EncodeRange(keys)
-	if !ok {
-		return
-	}
-	f := c.frozen()
-	if f == nil {
+	if f == nil || !ok {
 		return
 	}
 	now := c.Now()
@@ -227,7 +250,7 @@ func (c *replicaView) Scan(keys coding.KeyRange, yield func(*engine.Row) bool) {
 
 // At implements Handle.
 func (c *replicaView) At(i uint64) (r *engine.Row) {
-	c.state.inspect(func(m *stateMachine) {
+	c.state.read(func(m *stateMachine) {
 		l := m.data.List()
 		n := uint64(l.Len())
 		if i == replica.Last {
@@ -274,7 +297,7 @@ func (c *replicaView) Position(value any) (int, bool) {
 
 // frozen returns an immutable copy of the collection, or nil if the handle is closed.
 func (c *replicaView) frozen() (f *replica.Frozen) {
-	c.state.inspect(func(m *stateMachine) { f = m.freeze() })
+	c.state.read(func(m *stateMachine) { f = m.freeze() })
 	return f
 }
 

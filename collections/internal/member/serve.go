@@ -96,15 +96,27 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 		return fault.NotApplied(errors.New("a log has no pages"))
 	}
 	var f *replica.Frozen
-	rest := replica.Unlisted{From: x.Skip}
-	freeze := func(sm *stateMachine) {
+	rest, hasPlace := replica.Unlisted{From: x.Skip}, true
+	freeze := queryFunc(func(sm *stateMachine) {
 		f = sm.freeze()
-		if m.Kind.Rows == replica.KindList {
-			rest = sm.data.Unlisted(x.Skip, x.Token)
+		switch m.Kind.Rows {
+		case replica.KindList:
+			rest, hasPlace = sm.data.Unlisted(x.Skip, x.Token)
+		case replica.KindQueue:
+			// A cursor has the version of a job, and a merge or a restore gives the versions after its start to other jobs.
+			position, known := x.CursorPosition()
+			hasPlace = !known || sm.data.Reaches(position)
 		}
+	})
+	err := m.runQuery(ctx, freeze, consistency)
+	if err == nil && !hasPlace && consistency == groups.Weak { // this member may only lag behind the previous page
+		err = m.runQuery(ctx, freeze, groups.Strong)
 	}
-	if err := m.runQuery(ctx, queryFunc(freeze), consistency); err != nil {
+	if err != nil {
 		return err
+	}
+	if !hasPlace {
+		return fault.NotApplied(fault.ErrListingAborted)
 	}
 	x.Schema = *f.Schema()
 	x.Rows = nil
@@ -136,7 +148,6 @@ func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k 
 			}
 		case replica.KindQueue:
 			q, skipped := f.Queue(), 0
-			// A merge gives the jobs of the losing history new versions, so a position of another history sets no limit.
 			pushedBy, isLimited := f.VersionAt(x.PushedBy())
 			isLimited = isLimited && x.Order != exchange.FailureOrder
 			rows := q.JobsAfter(x.Token)

@@ -10,13 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // Status implements Handle.
 func (c *replicaView) Status() exchange.Status {
-	if c.released() { // readiness checks must not wait for a snapshot
+	if c.released() { // readiness checks must not wait for a snapshot or a replay
 		s := c.summary()
 		s.Len = int(c.instance.metrics.elements.Get())
 		s.Online, s.Reason = false, cmp.Or(s.Reason, "the local replica is being replaced")
@@ -30,13 +29,13 @@ func (c *replicaView) Status() exchange.Status {
 	return s
 }
 
-// released reports whether the member has released its state to make room for a snapshot.
+// withoutWait makes a query fail instead of waiting for a snapshot or a replay.
+var withoutWait = context.WithValue(context.Background(), grouphealth.SkipReleased{}, true)
+
+// released reports whether the member has no state to read, because it is replaying its store or has released the state to make
+// room for a snapshot.
 func (c *replicaView) released() bool {
-	if c.instance.Node.Memory == nil {
-		return false
-	}
-	ctx := context.WithValue(context.Background(), grouphealth.SkipReleased{}, true)
-	return errors.Is(c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak), grouphealth.ErrReleased)
+	return errors.Is(c.awaitReplay(withoutWait), grouphealth.ErrReleased)
 }
 
 // summary returns the fields of the status that need no query.

@@ -86,6 +86,9 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 	if err != nil {
 		return 0, err
 	}
+	if err := c.awaitReplay(ctx); err != nil { // no commit checks the reads of a transaction that writes nothing
+		return 0, err
+	}
 	identity := id.TentativeIdentity(nil)
 	if first, err := c.Recorded(ctx, identity, groups.Weak); err != nil {
 		return 0, err
@@ -250,6 +253,9 @@ func (t *txn) Get(a *coding.Lookup) bool {
 	}
 	return false
 }
+
+// read implements inspector.
+func (t *txn) read(f func(*stateMachine)) { t.inspect(f) }
 
 // inspect implements inspector. The transaction then depends on the whole collection.
 func (t *txn) inspect(f func(*stateMachine)) {

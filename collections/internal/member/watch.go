@@ -35,15 +35,21 @@ func (c *replicaView) WatchKeys(ctx context.Context, key any, prefix bool, from 
 
 // watch is WatchKeys with an encoded filter.
 func (c *replicaView) watch(ctx context.Context, filter replica.KeyFilter, from groups.Index, yield func(*engine.Event) bool) {
+	var reached bool
+	err := c.runQuery(ctx, queryFunc(func(m *stateMachine) { reached = from != 0 && m.data.Reaches(uint64(from)) }), groups.Weak)
+	// A replica that is catching up lacks elements, and would deliver old changes as if they were new.
+	if err == nil && (!reached || engine.WantsReady(ctx)) {
+		err = c.group.When().Online(ctx)
+	}
+	if err != nil {
+		return
+	}
+	if err := c.CheckSchema(); err != nil {
+		c.WarnWatchEnded(err)
+		return
+	}
 	caughtUp := func(groups.Index) bool { return true }
 	if engine.WantsReady(ctx) {
-		if err := c.group.When().Online(ctx); err != nil { // until then, the replica may lack elements
-			return
-		}
-		if err := c.CheckSchema(); err != nil {
-			c.WarnWatchEnded(err)
-			return
-		}
 		yield, caughtUp = c.AddReady(yield)
 	}
 	c.streamChanges(ctx, filter, from, c.EventsOf(yield), caughtUp)
@@ -52,7 +58,7 @@ func (c *replicaView) watch(ctx context.Context, filter replica.KeyFilter, from 
 // Resume implements Handle.
 func (c *replicaView) Resume() groups.Index {
 	at := exchange.ResumeWithReset // returned if the handle is closed
-	c.state.inspect(func(m *stateMachine) { at = groups.Index(m.data.History().Position(m.data.Applied().Version)) })
+	c.state.read(func(m *stateMachine) { at = groups.Index(m.data.History().Position(m.data.Applied().Version)) })
 	return at
 }
 
@@ -216,10 +222,8 @@ func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() 
 	if !x.Filter.IsZero() && m.Kind != engine.KindMap {
 		return fault.NotApplied(errors.New("only the keys of a map can be watched"))
 	}
-	if x.Sync {
-		if err := m.Strong(ctx); err != nil {
-			return err
-		}
+	if err := m.runQuery(ctx, queryFunc(func(*stateMachine) {}), consistencyOf(!x.Sync)); err != nil {
+		return err
 	}
 	size := 0
 	sent := x.From

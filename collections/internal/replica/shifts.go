@@ -59,26 +59,32 @@ type Unlisted struct {
 	Token    string // describes To and the current version, for the next page
 }
 
-// Unlisted returns the rest of a listing, given the index after the previous page and that page's token. If there is no token, or
-// the elements cannot be followed since then, the range reaches from that index to the end of the list.
-func (r *Replica) Unlisted(index int, token string) Unlisted {
+// Unlisted returns the rest of a listing, given the index after the previous page and that page's token. If there is no token, the
+// range reaches from that index to the end of the list. ok is false if the elements cannot be followed since that page.
+func (r *Replica) Unlisted(index int, token string) (_ Unlisted, ok bool) {
 	rest := Unlisted{From: index, To: r.Len()}
-	var resume uint64
-	var end int
-	_, err := fmt.Sscanf(token, "%x-%x", &resume, &end)
-	if isValid := err == nil && index <= end && end <= math.MaxInt32/2; isValid { // A shift cannot overflow such indexes.
-		if from, to, ok := r.shiftRange(index, end, resume); ok {
-			rest.From, rest.To = from, min(to, rest.To)
+	if token != "" {
+		var resume uint64
+		var end int
+		_, err := fmt.Sscanf(token, "%x-%x", &resume, &end)
+		isValid := err == nil && index <= end && end <= math.MaxInt32/2 // A shift cannot overflow such indexes.
+		from, to, ok := r.shiftRange(index, end, resume)
+		if !isValid || !ok {
+			return Unlisted{}, false
 		}
+		rest.From, rest.To = from, min(to, rest.To)
 	}
 	rest.Token = fmt.Sprintf("%x-%x", r.history.Position(r.applied.Version), rest.To)
-	return rest
+	return rest, true
 }
 
 // shiftRange applies the shifts after a position in the history to two indexes. It returns false if the replica lacks some of them,
-// or if the list was cleared, because a program that reloads a list expects the listing to continue.
+// or if the list was cleared, because the listing of a list that a program reloads would otherwise end early.
 func (r *Replica) shiftRange(from, to int, resume uint64) (_, _ int, ok bool) {
 	since, ok := r.VersionAt(resume)
+	if ok && since >= r.changed { // holds even if the replica has started from a later snapshot
+		return from, to, true
+	}
 	dropped := &r.changes.dropped
 	if !ok || since < dropped.floor {
 		return 0, 0, false

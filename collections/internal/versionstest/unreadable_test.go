@@ -96,7 +96,11 @@ func TestSkippedEntriesAreReported(t *testing.T) {
 			must(writer.Put(l.ctx, fmt.Sprint(i), item[int64]{Added: 1000}))
 			check(m.Strong(l.ctx))
 			m.Get(fmt.Sprint(i))
-			_, _, _ = client.Get(l.ctx, fmt.Sprint(i))
+		}
+		watching, cancel := context.WithTimeout(l.ctx, time.Second)
+		defer cancel()
+		for c := range client.Watch(watching, 0) {
+			t.Errorf("Watch yields %v", c)
 		}
 		l.expectReported(m.Status().Note, "m", "field Added")
 		l.expectReported(must(client.Status(l.ctx)).Note, "m", "field Added")

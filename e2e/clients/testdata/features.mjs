@@ -8,7 +8,7 @@ const large = 10n ** 30n;
 
 /** @type {Record<string, () => Promise<void>>} */
 const scenarios = {
-  // A loop that removes elements misses none.
+  // A loop that removes elements misses none, and a loop that loses its place fails.
   async listings() {
     await Promise.all(["queue", "list"].map((kind) => net.createCollection(kind, "js-listed")));
     const [queue, list] = [net.queue("js-listed"), net.list("js-listed")];
@@ -18,6 +18,10 @@ const scenarios = {
     for await (const job of queue.items()) if (jobs.push(job.value) <= 10) await queue.delete(job.key);
     for await (const value of list.items()) if (values.push(value) <= 10) await list.delete(0);
     equal([jobs, values], [numbers, numbers]);
+    const listing = list.items();
+    await listing.next();
+    await list.clear();
+    await fails("aborted", "none", "", () => all(listing));
   },
 
   async collections() {

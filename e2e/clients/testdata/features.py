@@ -195,7 +195,7 @@ def log() -> None:
 
 
 def listings() -> None:
-    """A loop that removes elements misses none."""
+    """A loop that removes elements misses none, and a loop that loses its place fails."""
     count = 1020
     net.create_collection("queue", "py-listed")
     net.create_collection("list", "py-listed")
@@ -210,6 +210,10 @@ def listings() -> None:
             queue.delete(job["key"])
             values.delete(0)
     equal(seen, [(i, i) for i in range(count)])
+    listing = values.items()
+    next(listing)
+    values.clear()
+    fails("aborted", "none", "", lambda: list(listing))
 
 
 def serve() -> None:

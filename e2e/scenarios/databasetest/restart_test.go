@@ -32,8 +32,8 @@ func TestWeakReadDuringRestore(t *testing.T) {
 		h.stop()
 		l.Isolate(h.i)
 		h.start()
-		if _, err := h.read(time.Second); err != nil {
-			t.Errorf("a read waits although there is nothing to restore: %v", err)
+		if n, err := h.read(time.Second); err != nil || n != 5 {
+			t.Errorf("a read without a quorum returned %d of 5 rows and the error %v", n, err)
 		}
 		l.Heal()
 	})
@@ -48,11 +48,16 @@ func TestWeakReadDuringRestore(t *testing.T) {
 		h.start()
 		m = h.openTable()
 		if m.Status().Len > 0 {
-			t.Error("calls without a context have waited for the restore")
+			t.Error("opening or Status has waited for the restore")
 		}
-		must(0, m.Strong(t.Context()))
-		if _, ok := m.Get(1); !ok {
-			t.Error("a key is missing after the restore")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start := time.Now()
+		if _, err := m.Put(ctx, 1, 1); err == nil || time.Since(start) > time.Second {
+			t.Errorf("a write with a deadline of 1 s returned %v after %v", err, time.Since(start))
+		}
+		if _, ok := m.Get(49); !ok {
+			t.Error("Get misses a key that the node has stored")
 		}
 	})
 }
