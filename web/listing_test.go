@@ -200,7 +200,11 @@ func TestListingThatHasLostItsPlace(t *testing.T) {
 	vtime.Run(t, func(t *testing.T) {
 		net := vtime.Net(t, 1).Node(0)
 		list := must[*collections.Vec[string]](t)(collections.NewVec[string](net, "c"))
-		extend := func(n int) { must[collections.Outcome[int]](t)(list.Extend(t.Context(), make([]string, n)...)) }
+		extend := func(n int) {
+			if _, err := list.Extend(t.Context(), make([]string, n)...); err != nil {
+				t.Fatal(err)
+			}
+		}
 		c, l := serve(t, net), listing{path: "api/lists/c?", field: "elements"}
 		for _, change := range []func(){
 			func() { c.want(200, "", "POST", "api/lists/c/clear", "") },

@@ -48,7 +48,8 @@ func (r *Replica) checkReplay() {
 	if x == nil || r.halted() { // a failure must reach the waiting queries as an error
 		return
 	}
-	if x.restoring || r.inHistory() && r.applied < r.commitIndex {
+	applying := r.inHistory() && r.applied < r.commitIndex
+	if x.restoring || applying {
 		x.progressAt = r.now
 	}
 	inStoredHistory := r.inHistory() && r.offset == 0
