@@ -77,7 +77,7 @@ func ExampleStep_workerGroup() {
 	defer stop()
 	net, fastBootstrap := exampleNode("example exactly once")
 	defer net.Close()
-	fills := must(collections.NewLog[int](net, "fills", collections.StrictSteps(), fastBootstrap))
+	fills := must(collections.NewLog[int](net, "fills", fastBootstrap))
 	fees := must(collections.NewMap[string, int](net, "fees", fastBootstrap))
 	must(fills.Append(ctx, 5))
 
@@ -123,7 +123,7 @@ func ExampleLog_logToLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to log")
 	defer net.Close()
-	lines := must(collections.NewLog[string](net, "lines", collections.StrictSteps(), fastBootstrap))
+	lines := must(collections.NewLog[string](net, "lines", fastBootstrap))
 	words := must(collections.NewLog[string](net, "words", fastBootstrap))
 
 	split := func(ctx context.Context, batch []collections.Item[string]) error {
@@ -164,7 +164,7 @@ func ExampleLog_logToMap() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to map")
 	defer net.Close()
-	visits := must(collections.NewLog[string](net, "visits", collections.StrictSteps(), fastBootstrap))
+	visits := must(collections.NewLog[string](net, "visits", fastBootstrap))
 	counts := must(collections.NewMap[string, int](net, "counts", fastBootstrap))
 
 	count := func(ctx context.Context, batch []collections.Item[string]) error {
@@ -245,7 +245,7 @@ func ExampleLog_logToStateMachineToLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to state machine")
 	defer net.Close()
-	amounts := must(collections.NewLog[int](net, "deposits", collections.StrictSteps(), fastBootstrap))
+	amounts := must(collections.NewLog[int](net, "deposits", fastBootstrap))
 	balances := must(collections.NewLog[int](net, "balances", fastBootstrap))
 	engine := must(groups.Join(net, groups.KeyFrom("a long secret"), newLedger,
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))

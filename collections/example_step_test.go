@@ -49,12 +49,12 @@ func submit(ctx context.Context, payments *jobs.Queue[Payment], id string, p Pay
 }
 
 // Each payment is retried once. The retry of the first finds too little money, but gets the outcome of its debit.
-func ExampleStrictSteps() {
+func ExampleStep_payment() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	net, fastBootstrap := exampleNode("example payment")
 	defer net.Close()
-	payments := must(jobs.Open[Payment](net, "payments", collections.StrictSteps(), fastBootstrap))
+	payments := must(jobs.Open[Payment](net, "payments", fastBootstrap))
 	replica := must(collections.NewMap[string, Account](net, "accounts", fastBootstrap))
 	accounts := must(collections.NewMapClient[string, Account](net, "accounts"))
 	must(replica.Put(ctx, "ann", Account{Balance: 100}))
@@ -88,7 +88,7 @@ func ExampleStep() {
 	defer stop()
 	net, fastBootstrap := exampleNode("example step")
 	defer net.Close()
-	orders := must(jobs.Open[string](net, "orders", collections.StrictSteps(), fastBootstrap))
+	orders := must(jobs.Open[string](net, "orders", fastBootstrap))
 	counters := must(collections.NewMap[string, int](net, "counters", fastBootstrap))
 	invoices := must(collections.NewMap[int, string](net, "invoices", fastBootstrap))
 	must(orders.Enqueue(ctx, "a bicycle"))

@@ -44,7 +44,6 @@ var (
 	scopeObserver         = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
 	scopeQuota            = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
 	scopeShareValues      = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}, ignoredBy: []role{roleClient}}
-	scopeStrictSteps      = &optionScope{name: "StrictSteps", kinds: []engine.Kind{engine.KindQueue, engine.KindLog}}
 	scopeVoter            = &optionScope{name: "Voter", ignoredBy: []role{roleReader, roleClient}}
 	scopeWithEarlyCommit  = &optionScope{name: "WithEarlyCommit", ignoredBy: []role{roleClient}}
 	scopeWithStorage      = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}

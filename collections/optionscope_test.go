@@ -38,7 +38,6 @@ func TestOptionScopes(t *testing.T) {
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
 		"RequireTicket":      {RequireTicket(nil), all, ""},
 		"ShareValues":        {ShareValues(), "map cell once", "client"},
-		"StrictSteps":        {StrictSteps(), "queue log", ""},
 		"Voter":              {Voter(), all, "reader client"},
 		"WithChangedSecret":  {WithChangedSecret("a", "b"), all, ""},
 		"WithChangingSecret": {WithChangingSecret("a", "b"), all, ""},

@@ -34,7 +34,6 @@ func TestIgnoredOptionsAreLogged(t *testing.T) {
 		if err := orders.SetRetention(t.Context(), keepFor, collections.Bounded(1)); err != nil {
 			t.Fatal(err)
 		}
-		opened(collections.NewLock(node, "lock", collections.StrictSteps()))
 		opened(collections.NewMapReader[int, int](node, "m", quota))
 		opened(collections.NewMapClient[int, int](node, "m", quota))
 		opened(collections.DefineMap[int, int]("m", keepFor).Client(node))
@@ -50,7 +49,6 @@ func TestIgnoredOptionsAreLogged(t *testing.T) {
 		want := []string{
 			"Quota does not apply to a log",
 			"Bounded does not apply to SetRetention",
-			"StrictSteps does not apply to a lock",
 			"Quota does not apply to a reader",
 			"Quota does not apply to a client",
 			"KeepFor does not apply to a map",

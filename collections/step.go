@@ -15,7 +15,7 @@ import (
 // ctx must be derived from the context of a running handler of a job queue, a worker group or [Cursor.Run]. Otherwise the write
 // fails with [ErrNotApplied]. The name has 1 to 256 bytes, and identifies the write among those for the job, item or batch. In a
 // loop, include a stable id of the element in the name, because an index may select another element in a retry. See
-// [ErrStepReused] and [StrictSteps].
+// [ErrStepReused].
 //
 // The write may be to any collection except a lock, and may be a transaction or a batch of up to 1 MiB. Step has no effect on
 // other calls, such as reads, functions and the commands of groups. A failed condition is an outcome, but an error is not: after
@@ -27,29 +27,20 @@ import (
 // handler is known to have lost its job or cursor.
 func Step(ctx context.Context, name string) context.Context { return engine.WithStep(ctx, name) }
 
-// ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes, or a retry has used it
-// with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the handler ignores the error.
-// The error wraps [ErrNotApplied].
+// ErrStepReused reports that a [Step] was used for two writes. The attempt then fails, even if the handler ignores the error, and
+// [Cursor.Run] stops. The error wraps [ErrNotApplied].
 //
-// Within one attempt, a write that equals one that has its outcome or is in flight is a repetition: it gets the first outcome and
-// logs a warning. With StrictSteps, for a write with a function, and in a batch of several items, it fails with this error instead.
+// If one attempt uses a step twice, the job is retried according to its policy. An attempt may only repeat a write that has
+// returned an error.
+//
+// If a retry uses a step with another method or other keys than its first write, the job becomes a dead letter without further
+// attempts. Values are never compared, and neither are the keys of a Tx or those that Enqueue gives to jobs that are not unique.
 var ErrStepReused = fault.ErrStepReused
 
-// StrictSteps makes the handlers of a queue or a log fail if the retry of a [Step] has other keys than its first write. The error
-// is [ErrStepReused]. A job or an item becomes a dead letter without further attempts, as it does for another method, and
-// [Cursor.Run] stops. Without the option, the retry gets the first outcome and logs a warning, which suits a key such as the current
-// hour. Values are never compared, and neither are the keys of a Tx or those that Enqueue gives to jobs that are not unique.
+// StrictSteps has no effect.
 //
-// The option also fails an attempt that repeats a step with an equal write, unless the earlier write has returned an error. Such a
-// job is retried according to its policy.
-//
-// The option applies to the handlers of this handle, and is not stored. Other collections ignore the option.
-func StrictSteps() Option {
-	return scopeStrictSteps.of(func(o *options) error {
-		o.StrictSteps = true
-		return nil
-	})
-}
+// Deprecated: Omit the option. Every [Step] is checked as [ErrStepReused] describes.
+func StrictSteps() Option { return func(*options) error { return nil } }
 
 // ErrAlreadyFinished reports a [Step] for a job, item or batch that was finished before and whose outcomes are gone, as after a
 // Seek to an earlier position. If the handler returns the error, a job becomes a dead letter without further attempts, and

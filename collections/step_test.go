@@ -131,9 +131,6 @@ func TestStepReuseFailsAttempt(t *testing.T) {
 		finished := process(func(ctx context.Context) error {
 			ctx = collections.Step(ctx, "transfer")
 			must(w.sums.Add(ctx, "ann", -1))
-			if _, err := w.sums.Add(ctx, "ann", -1); err != nil {
-				w.Errorf("an equal write: %v", err)
-			}
 			if _, err := w.sums.Add(ctx, "bob", 1); !errors.Is(err, collections.ErrStepReused) || !errors.Is(err, collections.ErrNotApplied) {
 				w.Errorf("another write: %v", err)
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,52 +45,45 @@ func TestStepRetryDiffers(t *testing.T) {
 		"one, many":        {methodCall{"Delete", "a"}, methodCall{"DeleteMany", "a"}, method},
 		"Put, Tx":          {methodCall{"Put", "a", 1}, methodCall{"Tx", tx}, method},
 	} {
-		for _, strict := range []bool{false, true} {
-			t.Run(name, func(t *testing.T) {
-				withStepWorld(t, func(w *stepWorld) {
-					if strict {
-						w.queue = must(jobs.Connect[int](w.net.Node(1), "work", collections.StrictSteps()))
+		t.Run(name, func(t *testing.T) {
+			withStepWorld(t, func(w *stepWorld) {
+				replica := must(collections.NewMap[string, int](w.net.Node(0), "target", collections.ExpectMembers(1)))
+				var target any = must(collections.NewMapClient[string, int](w.net.Node(1), "target"))
+				if c.retry[0] == "Tx" {
+					target = replica
+				}
+				must(w.queue.Enqueue(w.Context(), 0, jobs.Key("order 7")))
+				var state string
+				var got error
+				attempts := 0
+				w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
+					attempts++
+					if j.Attempt() > 1 {
+						_, _, got = c.retry.on(collections.Step(ctx, "pay"), target)
+						return nil
 					}
-					replica := must(collections.NewMap[string, int](w.net.Node(0), "target", collections.ExpectMembers(1)))
-					var target any = must(collections.NewMapClient[string, int](w.net.Node(1), "target"))
-					if c.retry[0] == "Tx" {
-						target = replica
-					}
-					must(w.queue.Enqueue(w.Context(), 0, jobs.Key("order 7")))
-					var state string
-					var got error
-					attempts := 0
-					w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
-						attempts++
-						if j.Attempt() > 1 {
-							_, _, got = c.retry.on(collections.Step(ctx, "pay"), target)
-							return nil
-						}
-						_, _, err := c.first.on(collections.Step(ctx, "pay"), target)
-						state = contentsOf(ctx, replica)
-						return errors.Join(err, errStepCrash)
-					})
-					fails := c.want == method || c.want == keys && strict
-					if errors.Is(got, collections.ErrStepReused) != fails || fails && !strings.Contains(got.Error(), c.want) || !fails && got != nil {
-						w.Errorf("strict is %v: got %v, want %q", strict, got, c.want)
-					}
-					stats := must(w.queue.Client().Status(w.Context())).Jobs
-					if (stats.Completed == 0) != fails || (stats.Failed == 1) != (fails && strict) || (attempts > 2) != (fails && !strict) {
-						w.Errorf("strict is %v: %d attempts, %+v", strict, attempts, stats)
-					}
-					if now := contentsOf(w.Context(), replica); now != state {
-						w.Errorf("the retry has changed %s to %s", state, now)
-					}
+					_, _, err := c.first.on(collections.Step(ctx, "pay"), target)
+					state = contentsOf(ctx, replica)
+					return errors.Join(err, errStepCrash)
 				})
+				fails := c.want != same
+				if errors.Is(got, collections.ErrStepReused) != fails || fails && !strings.Contains(got.Error(), c.want) || !fails && got != nil {
+					w.Errorf("got %v, want %q", got, c.want)
+				}
+				stats := must(w.queue.Client().Status(w.Context())).Jobs
+				if (stats.Completed == 0) != fails || (stats.Failed == 1) != fails || attempts != 2 {
+					w.Errorf("%d attempts, %+v", attempts, stats)
+				}
+				if now := contentsOf(w.Context(), replica); now != state {
+					w.Errorf("the retry has changed %s to %s", state, now)
+				}
 			})
-		}
+		})
 	}
 }
 
-func TestStrictStepsInLog(t *testing.T) {
+func TestStepWithOtherKeysInEveryConsumer(t *testing.T) {
 	forEachConsumer(t, func(w *stepWorld, process func(func(context.Context) error) bool) {
-		w.log = must(collections.NewLogClient[int](w.net.Node(1), "in", collections.StrictSteps()))
-		w.queue = must(jobs.Connect[int](w.net.Node(1), "work", collections.StrictSteps()))
 		var errs []error
 		process(func(ctx context.Context) error {
 			_, err := w.sums.Add(collections.Step(ctx, "pay"), strings.Repeat("a", len(errs)+1), 1)
@@ -102,84 +96,61 @@ func TestStrictStepsInLog(t *testing.T) {
 	})
 }
 
-// A loop visits one element three times. Its step is reported once, and a write that is repeated after an error is not reported.
-func TestEqualStepIsRepetition(t *testing.T) {
+// The steps are named by an index, and the retry visits the sellers in another order.
+func TestStepWithOtherKeys(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
-		var log syncBuffer
-		reg := prometheus.NewRegistry()
-		node := w.net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), mosaik.WithMetrics(reg))
-		w.net.DiscoverAll(w.Context())
-		w.net.SetLinks(testnet.Link{Delay: time.Millisecond})
-		w.queue, w.sums = must(jobs.Connect[int](node, "work")), must(collections.NewMapClient[string, int](node, "sums"))
-		must(w.queue.Enqueue(w.Context(), 0, jobs.Key("seven")))
-		w.runJobs(func(ctx context.Context, _ *jobs.Job[int]) error {
-			for _, seller := range []string{"ann", "ann", "ann", "bob"} {
-				if err := w.add(ctx, seller, 1); err != nil {
-					return err
+		must(w.queue.Enqueue(w.Context(), 0))
+		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
+			sellers := []string{"ann", "bob"}
+			if j.Attempt() > 1 {
+				slices.Reverse(sellers)
+			}
+			for i, seller := range sellers {
+				_, err := w.sums.Add(collections.Step(ctx, fmt.Sprint("pay ", i)), seller, 100)
+				if err != nil || j.Attempt() == 1 {
+					return errors.Join(err, errStepCrash)
 				}
 			}
-			loseResponse(w.T, collections.Step(ctx, "fee"), w.sums, methodCall{"Add", "fee", 1})
-			return w.add(ctx, "fee", 1)
+			return nil
 		})
-		for _, key := range []string{"ann", "bob", "fee"} {
-			w.wantSum(key, 1)
-		}
-		if text := log.String(); strings.Count(text, "has repeated a step") != 1 || !strings.Contains(text, "source=queue:work job=seven step=ann") {
-			w.Errorf("want one warning about the step ann:\n%s", text)
-		}
-		if got := gatherMetrics(w.T, reg)["steps_repeated_total queue:work"]; got != 1 {
-			w.Errorf("the metric is %v, want 1", got)
+		w.wantSum("ann", 100)
+		if stats := must(w.queue.Stats(w.Context())); stats.Completed != 0 || stats.Failed != 1 {
+			w.Errorf("want a dead letter, got %+v", stats)
 		}
 	})
 }
 
-// A handler starts over between its steps, as after an error of an external service. Only StrictSteps rejects that.
-func TestStepsStartOverAfterSuccess(t *testing.T) {
+// A loop adds the same amount twice with one step.
+func TestEqualStepFails(t *testing.T) {
 	forEachConsumer(t, func(w *stepWorld, process func(func(context.Context) error) bool) {
 		var err error
-		transfer := func(ctx context.Context) error {
-			for range 2 {
-				err = w.add(ctx, "debit", -5)
-				if err != nil {
-					return err
-				}
-			}
-			return w.add(ctx, "credit", 5)
-		}
-		if finished := process(transfer); !finished {
-			w.Errorf("the handler has not finished: %v", err)
+		finished := process(func(ctx context.Context) error {
+			checkNoError(w.T, w.add(ctx, "debit", -5))
+			err = w.add(ctx, "debit", -5)
+			return nil
+		})
+		if finished || !errors.Is(err, collections.ErrStepReused) {
+			w.Errorf("finished is %v, and the error is %v", finished, err)
 		}
 		w.wantSum("debit", -5)
-		w.wantSum("credit", 5)
-
-		w.log = must(collections.NewLogClient[int](w.net.Node(1), "in", collections.StrictSteps()))
-		w.queue = must(jobs.Connect[int](w.net.Node(1), "work", collections.StrictSteps()))
-		if finished := process(transfer); finished || !errors.Is(err, collections.ErrStepReused) {
-			w.Errorf("with StrictSteps: finished is %v, and the error is %v", finished, err)
-		}
 	})
 }
 
-// A handler may repeat all of its steps in any order after one of them has failed.
-func TestStepsStartOverAfterError(t *testing.T) {
+func TestStepIsRepeatedAfterError(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		w.net.SetLinks(testnet.Link{Delay: time.Millisecond})
 		w.runAttempts(func(ctx context.Context) {
-			checkNoError(w.T, w.add(ctx, "first", 1))
-			loseResponse(w.T, collections.Step(ctx, "second"), w.sums, methodCall{"Add", "second", 1})
-			checkNoError(w.T, errors.Join(w.add(ctx, "second", 1), w.add(ctx, "first", 1)))
-		}, func(ctx context.Context) {
-			checkNoError(w.T, w.add(ctx, "first", 1))
-			limited, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			absent := must(collections.NewMapClient[string, int](w.net.Node(1), "absent"))
-			if _, err := absent.Put(collections.Step(limited, "third"), "a", 1); err == nil {
-				w.Error("a map without members has accepted a write")
-			}
-			checkNoError(w.T, w.add(ctx, "first", 1))
+			loseResponse(w.T, collections.Step(ctx, "fee"), w.sums, methodCall{"Add", "fee", 1})
+			checkNoError(w.T, w.add(ctx, "fee", 1))
 		})
-		w.wantSum("first", 1)
-		w.wantSum("second", 1)
+		w.wantSum("fee", 1)
+	})
+}
+
+// The option remains valid.
+func TestStrictStepsOption(t *testing.T) {
+	withStepWorld(t, func(w *stepWorld) {
+		must(collections.NewLogClient[int](w.net.Node(1), "in", collections.StrictSteps()))
 	})
 }
 
@@ -205,13 +176,9 @@ func TestStepWarnings(t *testing.T) {
 		want("will repeat the steps", 0)
 
 		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
-			must(w.sums.Add(collections.Step(ctx, "pay"), strings.Repeat("a", j.Attempt()), 1))
-			if j.Attempt() == 1 {
-				return errStepCrash
-			}
-			return jobs.Permanent(errStepCrash)
+			_, err := w.sums.Add(collections.Step(ctx, "pay"), strings.Repeat("a", j.Attempt()), 1)
+			return errors.Join(err, errStepCrash)
 		})
-		want("source=queue:orders job=seven step=pay", 1)
 		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders"]; got != 1 {
 			w.Errorf("the metric is %v", got)
 		}
@@ -236,12 +203,9 @@ func TestChangedStepsMetricOmitsNames(t *testing.T) {
 		must(w.queue.Enqueue(w.Context(), 0))
 		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
 			for i := range 3 {
-				must(w.sums.Add(collections.Step(ctx, fmt.Sprint("pay", i)), strings.Repeat("a", j.Attempt()), 1))
+				w.sums.Add(collections.Step(ctx, fmt.Sprint("pay", i)), strings.Repeat("a", j.Attempt()), 1)
 			}
-			if j.Attempt() == 1 {
-				return errStepCrash
-			}
-			return jobs.Permanent(errStepCrash)
+			return errStepCrash
 		})
 		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders"]; got != 3 {
 			w.Errorf("the series without the name of a step is %v, want 3", got)

@@ -189,9 +189,6 @@ func (k stepKind) checkCall(w *stepWorld, replica, handle any, call methodCall, 
 			w.Errorf("%v: duplicate: %v, %v", call, duplicate, err)
 		}
 		first, state = text, contentsOf(ctx, replica)
-		if call[0] != "Update" && call[0] != "Tx" { // functions cannot be compared
-			repeat(ctx, call)
-		}
 	}}
 	for _, again := range k.calls {
 		if again[0] == call[0] {

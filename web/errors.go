@@ -51,10 +51,8 @@ type problem struct {
 	BatchOverlap bool `json:"batch_overlap,omitempty"`
 	// AlreadyFinished is set if the job, item or batch of a step was finished before, and its outcomes are gone.
 	AlreadyFinished bool `json:"already_finished,omitempty"`
-	// StepReused is set if an earlier attempt has used the step with another method or, with the parameter strict, with other keys.
+	// StepReused is set if an earlier attempt has used the step with another method or other keys.
 	StepReused bool `json:"step_reused,omitempty"`
-	// OtherKeys is set if the error is the outcome of an earlier write with the same step and other keys.
-	OtherKeys bool `json:"other_keys,omitempty"`
 	// DiskFull is set if the write was rejected because disks are full. It succeeds again once there is space.
 	DiskFull bool `json:"disk_full,omitempty"`
 	// MemoryFull is set if the write was rejected because members have reached their memory limits.

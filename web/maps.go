@@ -18,8 +18,6 @@ type outcome struct {
 	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
 	// Duplicate is set if an earlier write with the same step was applied instead.
 	Duplicate bool `json:"duplicate,omitempty"`
-	// OtherKeys is set if that write had other keys.
-	OtherKeys bool `json:"other_keys,omitempty"`
 }
 
 // writeResponse converts the result of a write to a response.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/base/scope"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // route is one operation of the API. The OpenAPI document is generated from the routes.
@@ -97,12 +96,11 @@ type call struct {
 	keyed          bool // the collection stores the idempotency key, or another identity of the write
 	final          bool // every repetition of the request gets the same response
 
-	collection  heldCollection    // acquired by openCollection
-	stepAttempt clientopt.Attempt // nil unless the write is a step
-	stepSource  heldCollection    // the queue or the log of a step, during serveOnce
-	readMemory  *reservation      // nil unless the call reads a page or may read a large value
-	waitEnd     time.Time         // when a call with a wait stops waiting for a quorum; zero for other calls
-	stale       bool              // reads may return stale data
+	collection heldCollection // acquired by openCollection
+	stepSource heldCollection // the queue or the log of a step, during serveOnce
+	readMemory *reservation   // nil unless the call reads a page or may read a large value
+	waitEnd    time.Time      // when a call with a wait stops waiting for a quorum; zero for other calls
+	stale      bool           // reads may return stale data
 }
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.

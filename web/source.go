@@ -27,7 +27,7 @@ var (
 	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch."}
 
 	// itemParams identify a write by the job or the items that have caused it.
-	itemParams = []param{stepParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam, repeatedParam}
+	itemParams = []param{stepParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam}
 )
 
 // acceptingItems adds itemParams to the writes among the routes, and returns the routes.
@@ -95,17 +95,12 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 	ctx, isDuplicate := collections.DetectDuplicate(ctx)
 	res, err := c.route.serve(ctx, c)
 	c.final = c.isStep() && (err == nil || toProblem(err).final)
-	otherKeys := c.stepAttempt != nil && c.stepAttempt.ChangedKeys()
-	if otherKeys && err != nil {
-		p := *toProblem(err)
-		p.OtherKeys, err = true, &p
-	}
 	switch v := res.value.(type) {
 	case outcome:
-		v.Duplicate, v.OtherKeys = isDuplicate(), otherKeys
+		v.Duplicate = isDuplicate()
 		res.value = v
 	case pushed:
-		v.Duplicate, v.OtherKeys = isDuplicate(), otherKeys
+		v.Duplicate = isDuplicate()
 		res.value = v
 	case logSpan:
 		v.Duplicate = isDuplicate()

@@ -18,8 +18,7 @@ var (
 	claimParam     = param{"claim", stringParam, "Makes the write a step, which happens once and gives every retry its first response. It is the path of the handler's lease: queues/NAME/jobs/ID, logs/NAME/workers/GROUP/jobs/ID or logs/NAME/cursors/CURSOR/leases/ID. An Idempotency-Key is then ignored."}
 	firstTimeParam = param{"first_time", stringParam, "Time of the first item of a step's batch."}
 	itemTimeParam  = param{"item_time", stringParam, "Time of the item that a worker group has delivered. Its steps and its stable ID require it."}
-	strictParam    = param{"strict", boolParam, "The step fails with step_reused if an earlier attempt has written other keys with it. Otherwise the response has the first outcome and other_keys."}
-	repeatedParam  = param{"repeated", boolParam, "The same attempt has already made an equal write with the step. This only increments mosaik_collections_steps_repeated_total."}
+	strictParam    = param{"strict", boolParam, "Has no effect. Clients send it because a server of v0.14 otherwise accepts the retry of a step with other keys."}
 	updateParam    = param{"update", boolParam, "The step belongs to a compare-and-swap loop: a failed precondition is not its outcome, and the response has the value that the step has written."}
 )
 
@@ -42,7 +41,7 @@ func getStableID(ctx context.Context, c *call) (response, error) {
 // attemptOf returns the attempt of the lease in the path of a call.
 func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	_, token := c.jobID()
-	d := clientopt.Delivery{Token: string(token), Strict: queryParam(c.params, strictParam.name, false)}
+	d := clientopt.Delivery{Token: string(token)}
 	switch {
 	case c.pathParams["cursor"] != "":
 		var firstErr, lastErr error
@@ -62,7 +61,7 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	return clientopt.Steps(c.collection.Client).AttemptOf(ctx, d)
 }
 
-// identifyStep is identifyWrite for a step. It sets c.stepKey and c.stepAttempt, and acquires c.stepSource. The client needs the access
+// identifyStep is identifyWrite for a step. It sets c.stepKey, and acquires c.stepSource. The client needs the access
 // with which it could extend the lease.
 func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if !c.params.hasAny(stepParam) || c.params.hasAny(sourceParam, sequenceParam, previousParam) {
@@ -84,16 +83,13 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if err != nil {
 		return nil, source.annotate(err, false)
 	}
-	c.stepAttempt, err = attemptOf(ctx, source)
+	attempt, err := attemptOf(ctx, source)
 	if err != nil {
 		return nil, err
 	}
 	step := queryParam(c.params, stepParam.name, "")
 	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
-	ctx, c.stepKey, err = c.stepAttempt.BindStep(fingerprint.With(ctx, 0), step)
-	if err == nil && queryParam(c.params, repeatedParam.name, false) {
-		c.stepAttempt.CountRepetition()
-	}
+	ctx, c.stepKey, err = attempt.BindStep(fingerprint.With(ctx, 0), step)
 	return ctx, err
 }
 

@@ -85,6 +85,21 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 	})
 }
 
+func TestStepRetryWithOtherKeys(t *testing.T) {
+	withCluster(t, []*kind{mapKind, queueKind}, func(c *cluster) {
+		c.want(0, 200, "", "POST queues/c", "1")
+		claim, query := c.takeClaim("queues/c")
+		c.want(0, 200, "", "POST maps/c/add?key=ann&"+query+"pay", "1")
+		c.want(0, 200, "", "POST "+claim+"/snooze", "")
+		_, query = c.takeClaim("queues/c")
+		for _, strict := range []string{"", "strict=false&", "strict&"} {
+			c.want(0, 409, `"step_reused":true`, "POST maps/c/add?key=bob&"+strict+query+"pay", "1")
+		}
+		// A client of v0.14 omits this parameter if a server rejects it by name.
+		c.want(0, 400, `"field":"repeated"`, "POST maps/c/add?key=ann&repeated=true&"+query+"pay", "1")
+	})
+}
+
 func TestStepUpdate(t *testing.T) {
 	withCluster(t, []*kind{mapKind, queueKind}, func(c *cluster) {
 		c.want(0, 200, "", "POST queues/c", "1")

@@ -10,16 +10,16 @@ import (
 
 // format8 has the digests of steps, and updates of ephemeral entries.
 var format8 = map[string]opener{
-	"payments": stepDigests(collections.ErrStepReused, collections.StrictSteps()),
+	"payments": stepDigests(collections.ErrStepReused),
 	"lenient":  stepDigests(nil), // has format 7, although its commands have digests
 	"services": ephemeralEntries,
 	"growing":  largeLog,
 }
 
 // stepDigests opens a queue whose dead letters have added 1 to their own key in a map. A retry with another key must return changed.
-func stepDigests(changed error, opts ...collections.Option) opener {
+func stepDigests(changed error) opener {
 	return func(n *node, name string) section {
-		q, _ := openJobs(n, name, opts...)
+		q, _ := openJobs(n, name)
 		m, l := openCounts(n, name), openLog[string](n, name)
 		contents := func() string { return entries(m) + words(n, l) + fmt.Sprintln(must(q.Stats(n.ctx)).Delayed, "delayed") }
 		return section{func() string {

@@ -17,8 +17,8 @@ const (
 )
 
 var (
-	orders   = collections.DefineLog[Order]("orders", collections.ExpectMembers(servers), collections.LeaseTime(lease), collections.StrictSteps())
-	fills    = collections.DefineLog[Fill]("fills", collections.ExpectMembers(servers), collections.LeaseTime(lease), collections.StrictSteps())
+	orders   = collections.DefineLog[Order]("orders", collections.ExpectMembers(servers), collections.LeaseTime(lease))
+	fills    = collections.DefineLog[Fill]("fills", collections.ExpectMembers(servers), collections.LeaseTime(lease))
 	balances = collections.DefineMap[string, int64]("balances", collections.ExpectMembers(servers))
 )
 

@@ -82,7 +82,7 @@ func runWorker(ctx context.Context, network, name string) error {
 	}
 	defer net.Close()
 	// Workers come and go, so they are clients, which have neither a replica nor a vote.
-	invoices, queueErr := jobs.Connect[invoice](net, "invoices", collections.StrictSteps())
+	invoices, queueErr := jobs.Connect[invoice](net, "invoices")
 	charged, mapErr := collections.NewMapClient[string, int](net, "charged")
 	customers, lockErr := collections.NewKeyedLockClient(net, "customers", collections.LeaseTime(lease))
 	if err := errors.Join(queueErr, mapErr, lockErr); err != nil {

@@ -75,9 +75,9 @@ class LogFullError extends MosaikError {
 }
 
 /**
- * A step was used for two writes: an attempt has used it for different writes, or a retry has used it with another method.
- * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
- * another method or other keys makes its job a dead letter.
+ * A step was used for two writes. The attempt fails, even if the handler catches this. If one attempt uses a step twice, the
+ * job is retried according to its policy; only a write that has thrown may be repeated. If a retry uses a step with another
+ * method or other keys, the job becomes a dead letter.
  */
 class StepReusedError extends MosaikError {
   name = "StepReusedError";
@@ -2292,11 +2292,6 @@ class Claim {
     this.duration = grant.lease_ms;
   }
 
-  /** The value of the parameter strict for the steps under the lease. */
-  get strictSteps() {
-    return this.#transport.strictSteps ? "true" : "";
-  }
-
   /** The path of the lease, relative to the API's root. */
   get path() {
     return this.#path;
@@ -2962,7 +2957,6 @@ function failureText(error) {
  *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
  *
  * @typedef {object} StepUses The steps of one attempt. It is a plain object, so that a child process can create it.
- * @property {unknown} [job] the key of a job or the offset of an item
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
@@ -2973,7 +2967,6 @@ function failureText(error) {
  * @property {number} inFlight
  * @property {boolean} [decided] a write has received the outcome
  * @property {boolean} [unknown] a write may have been applied
- * @property {boolean} [repeated] a repetition has been reported
  */
 
 /** Call a handler, and throw if it has reused a step. @param {StepUses} steps @param {() => unknown} handler */
@@ -2993,9 +2986,9 @@ async function withSteps(steps, handler) {
 /**
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
- * @template {{value: any}} T
+ * @template T
  * @param {StepUses} steps @param {StepQuery} query @param {string} url @param {APIRequest} request
- * @param {(request: APIRequest) => Promise<T>} send
+ * @param {() => Promise<T>} send
  */
 async function useStep(steps, query, url, request, send) {
   const { method, path, headers = {} } = request;
@@ -3008,33 +3001,28 @@ async function useStep(steps, query, url, request, send) {
   const text = [method, url + path + queryText(request.query ?? {}), body].join(" ");
   /** @type {StepUse} */
   const use = steps.uses?.get(query.step) ?? { text, inFlight: 0 };
-  const idle = !use.inFlight && !use.decided;
-  // Equal writes of a batch are likely to come from a loop over its items.
-  const mayRepeat = !(update || batch || query.strict);
-  if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
+  // An equal write after a success may come from a loop that intends both.
+  const unusedOrFailed = !use.inFlight && !use.decided;
+  if (!(unusedOrFailed && (use.text === text || !use.unknown))) {
     const error = reuseError(query.step, batch);
     steps.error ??= error;
     throw error;
   }
   (steps.uses ??= new Map()).set(query.step, use);
-  const firstRepetition = !idle && !use.repeated;
-  use.repeated ||= firstRepetition;
   use.text = text;
   use.inFlight++;
   steps.possibleOutcomes = (steps.possibleOutcomes ?? 0) + 1;
   try {
-    const response = await send(firstRepetition ? reportRepetition(steps, query, request) : request);
+    const response = await send();
     use.decided = true;
-    checkKeys(steps, query, response.value);
     return response;
   } catch (e) {
     const finished = e instanceof MosaikError && e._body.already_finished;
     if (e instanceof MosaikError && e.effect === "none") use.decided ||= isMissing(e) || (isConflict(e) && !update);
     else use.unknown = true;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
-    if (e instanceof MosaikError) checkKeys(steps, query, e._body);
     if (e instanceof MosaikError && e._body.step_reused) {
-      const error = new StepReusedError(409, { ...e._body, permanent: Boolean(query.strict) });
+      const error = new StepReusedError(409, { ...e._body, permanent: true });
       steps.error ??= error;
       throw error;
     }
@@ -3042,36 +3030,6 @@ async function useStep(steps, query, url, request, send) {
   } finally {
     use.inFlight--;
   }
-}
-
-/** Describe the job, item or batch of a step. @param {StepUses} steps @param {StepQuery} query */
-const describeWork = (steps, query) =>
-  query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
-
-/**
- * Warn about an equal write, and return a request that the server counts in its metric.
- * @param {StepUses} steps @param {StepQuery} query @param {APIRequest} request @returns {APIRequest}
- */
-function reportRepetition(steps, query, request) {
-  const work = describeWork(steps, query);
-  console.warn(
-    `an attempt has repeated the step "${query.step}" of ${work} with an equal write, which is applied only once; ` +
-      "if that is not intended, give each write its own name and use strictSteps",
-  );
-  return { ...request, optional: { ...request.optional, repeated: "true" } };
-}
-
-/**
- * Warn if the body of a response has the outcome of a write with other keys.
- * @param {StepUses} steps @param {StepQuery} query @param {any} body
- */
-function checkKeys(steps, query, body) {
-  if (!body?.other_keys) return;
-  const work = describeWork(steps, query);
-  console.warn(
-    `the retry of the step "${query.step}" of ${work} has other keys than its first write, and was not applied; ` +
-      "if that is not intended, name steps by a stable id and use strictSteps",
-  );
 }
 
 /** @param {string} name @param {boolean} batch */
@@ -3215,10 +3173,9 @@ function laneOf({ lane = "call", stream, delivery, path, query }) {
 
 /** Sends the requests of one client. */
 class Transport {
-  /** @param {Cluster} cluster @param {boolean} [strictSteps] applies to the jobs and cursors that the transport claims */
-  constructor(cluster, strictSteps = false) {
+  /** @param {Cluster} cluster */
+  constructor(cluster) {
     this.cluster = cluster;
-    this.strictSteps = strictSteps;
     this.timeout = cluster.timeout;
     this.isStep = false;
     /** @type {Record<string, string>} */
@@ -3467,8 +3424,9 @@ class StepTransport extends Transport {
   /** @override @param {APIRequest} request */
   async send(request) {
     if (request.method === "GET") return super.send(request);
-    const send = (/** @type {APIRequest} */ write) =>
-      super.send({ ...write, query: { ...write.query, ...this.#query }, delivery: "repeatable" });
+    // Without strict, a server of v0.14 accepts a retry with other keys.
+    const query = { ...request.query, ...this.#query, strict: "true" };
+    const send = () => super.send({ ...request, query, delivery: "repeatable" });
     return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }
 }
@@ -4393,7 +4351,7 @@ const childProgram = () =>
     "function failureText(error) {\n  const [maxBytes, maxCauses, framesBeforeCause] = [2048, 3, 3];\n  const encode = (/** @type {string} */ text) => new TextEncoder().encode(text);\n  const truncate = (/** @type {string} */ text, /** @type {number} */ bytes) =>\n    new TextDecoder().decode(encode(text).subarray(0, bytes), { stream: true }); // It omits a partial character.\n  const causeOf = (/** @type {any} */ e) => e?.cause ?? (e instanceof AggregateError ? e.errors[0] : undefined);\n  const lines = [];\n  try {\n    if (typeof error?._failureText === \"string\") return error._failureText; // from a child process\n    for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = causeOf(e), depth++) {\n      const text = String(e) === \"[object Object]\" ? String(e.message ?? JSON.stringify(e)) : String(e);\n      lines.push(depth === 0 ? text : \"caused by \" + text.slice(0, maxBytes).replace(/\\s*[\\r\\n]\\s*/g, \" \"));\n      const frames = String(e?.stack)\n        .replace(text, \"\")\n        .split(\"\\n\")\n        .filter((line) => /^\\s+at |^[^@]*@.*:\\d+$/.test(line) && !/node:internal|\\[eval\\]/.test(line));\n      lines.push(...frames.slice(0, causeOf(e) ? framesBeforeCause : undefined));\n    }\n  } catch {\n    // A getter or a conversion has thrown. The lines so far are still useful.\n  }\n  const [message = \"the handler threw a value without a string form\", ...rest] = lines;\n  return truncate(message, maxBytes) + \"\\n\\n\" + truncate(rest.join(\"\\n\"), maxBytes);\n}",
     "function handlerProblem(handler) {\n  if (typeof handler !== \"function\") return \"is not a function\";\n  if (/GeneratorFunction/.test(handler[Symbol.toStringTag]))\n    return \"is a generator function, whose body would never run\";\n  return handler.prototype && /^class\\b/.test(Function.prototype.toString.call(handler)) ? \"is a class\" : \"\";\n}",
     "function killDescendants(process, fs, leader, [sinceTick, sincePid]) {\n  const maxScans = 100; // A process of another user cannot be stopped, and may keep forking.\n  const ignoreErrors = (/** @type {() => any} */ call) => {\n    try {\n      return call();\n    } catch {\n      return undefined; // The process has exited or belongs to another user.\n    }\n  };\n  if (process.platform !== \"linux\") return;\n  const found = new Set([leader]);\n  for (let scans = 0, known = 0; known < found.size && scans < maxScans; scans++) {\n    known = found.size;\n    for (const pid of ignoreErrors(() => fs.readdirSync(\"/proc\").map(Number).filter(Boolean)) ?? []) {\n      const stat = ignoreErrors(() => fs.readFileSync(`/proc/${pid}/stat`, \"latin1\")) ?? \"\";\n      const {\n        1: parent,\n        2: group,\n        3: session,\n        19: tick,\n      } = stat\n        .slice(stat.lastIndexOf(\")\") + 2)\n        .split(\" \", 20)\n        .map(Number);\n      if (found.has(pid) || !(found.has(parent) || found.has(session))) continue;\n      if (group !== leader && (tick < sinceTick || (tick === sinceTick && pid <= sincePid))) continue;\n      found.add(pid);\n      ignoreErrors(() => process.kill(pid, \"SIGSTOP\")); // It keeps its children for the next scan, and starts no more.\n    }\n  }\n  found.delete(leader);\n  for (const pid of found) ignoreErrors(() => process.kill(pid, \"SIGKILL\"));\n}",
-    "function runChild(process, require, load) {\n  const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive\n  process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.\n  const sendToParent = process.send.bind(process);\n  const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });\n  const jobStart = new Float64Array(new SharedArrayBuffer(16)).fill(Infinity); // for killDescendants\n  // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.\n  const watcher = `new (require(\"net\").Socket)({ fd: 4, writable: false }).on(\"error\", () => {}).on(\"close\", () => {\n    (${killDescendants})(process, require(\"fs\"), process.pid, require(\"worker_threads\").workerData);\n    process.kill(process.platform === \"win32\" ? process.pid : -process.pid, \"SIGKILL\");\n  }).resume()`;\n  new (require(\"worker_threads\").Worker)(watcher, { eval: true, execArgv: [], workerData: jobStart }).unref();\n  // systemd signals all processes of a service, but only the parent may react.\n  for (const signal of [\"SIGINT\", \"SIGTERM\"]) process.on(signal, () => {});\n\n  /** Apply toJSON, which a structured clone would lose. @param {any} value @returns {any} */\n  const plain = (value) => {\n    if (typeof value?.toJSON === \"function\" && !(value instanceof Date)) value = value.toJSON();\n    if (Array.isArray(value)) return value.map(plain);\n    if (Object.prototype.toString.call(value) !== \"[object Object]\") return value;\n    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));\n  };\n  const describe = (/** @type {any} */ e) => {\n    const text = failureText(e);\n    try {\n      const kinds = [];\n      for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);\n      if ([e?.name, e?.cause?.name].includes(\"AlreadyFinishedError\")) kinds.push(\"PermanentError\");\n      if (e?.name === \"StepReusedError\" && e._body?.permanent) kinds.push(\"PermanentError\");\n      const kind = kinds.find((name) => name === \"PermanentError\" || name === \"Snooze\");\n      return { kind, delay: Number(e?.delay ?? 0), text, stack: require(\"util\").inspect(e) };\n    } catch {\n      return { text, stack: text };\n    }\n  };\n  process.on(\n    \"uncaughtExceptionMonitor\",\n    (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),\n  );\n  // After this process has exited, the parent cannot find the descendants that have their own sessions.\n  const onUnexpectedExit = () => killDescendants(process, require(\"fs\"), process.pid, jobStart);\n  process.on(\"exit\", onUnexpectedExit);\n\n  /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */\n  const calls = new Map();\n  let lastCall = 0;\n  const call = (/** @type {string} */ method, /** @type {unknown[]} */ args) =>\n    new Promise((resolve, reject) => {\n      send({ call: ++lastCall, method, args: plain(args) });\n      calls.set(lastCall, { resolve, reject });\n    });\n\n  /** @type {(job: unknown) => unknown} */\n  let handler;\n  /** @type {(() => unknown) | undefined} */\n  let onChildExit;\n  const start = async (/** @type {string} */ url) => {\n    const module = await load(url);\n    const exported = (/** @type {string} */ name) => module[name] ?? module.default?.[name];\n    // The default export of a CommonJS module is its exports object.\n    handler = typeof module.default === \"function\" ? module.default : module.default?.default;\n    if (handlerProblem(handler)) throw new TypeError(`its default export ${handlerProblem(handler)}`);\n    for (const name of [\"onChildStart\", \"onChildExit\"]) {\n      const problem = exported(name) && handlerProblem(exported(name));\n      if (problem) throw new TypeError(`its export ${name} ${problem}`);\n    }\n    onChildExit = exported(\"onChildExit\");\n    await exported(\"onChildStart\")?.();\n  };\n  const exit = async () => {\n    process.off(\"exit\", onUnexpectedExit);\n    try {\n      await onChildExit?.();\n    } catch (e) {\n      console.error(\"onChildExit failed:\", e);\n    }\n    process.channel?.unref();\n    const flushAndExit = () => process.stdout.write(\"\", () => process.stderr.write(\"\", () => process.exit()));\n    require(\"timers\").setTimeout(flushAndExit, exitDelay).unref();\n  };\n  const run = async (/** @type {any} */ { job, methods, query, keepsResult }) => {\n    job.signal = new AbortController().signal; // The parent kills this process instead.\n    const define = (/** @type {string} */ name, /** @type {Function} */ value) =>\n      Object.defineProperty(job, name, { value, configurable: true });\n    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */\n    const steps = { job: job.key };\n    for (const method of methods)\n      define(method, async (/** @type {unknown[]} */ ...args) => {\n        if (steps.error) throw steps.error;\n        if (steps.ended) throw new Error(`job.${method} needs a running handler`); // The parent may have the next job.\n        return call(method, args);\n      });\n    define(\"step\", (/** @type {any} */ target, /** @type {string} */ step) => {\n      checkStep(target, step);\n      return target._forStep({ ...query, step }, steps);\n    });\n    let value;\n    try {\n      value = await handler(job);\n      checkReturned(value);\n      if (steps.error) throw steps.error;\n    } catch (e) {\n      const failed = describe(e);\n      return { failed: steps.error && failed.kind !== \"PermanentError\" ? describe(steps.error) : failed };\n    } finally {\n      steps.ended = true;\n    }\n    return { value: keepsResult ? value : undefined };\n  };\n  const respond = (/** @type {object} */ outcome) => {\n    jobStart.fill(Infinity);\n    try {\n      send(plain(outcome));\n    } catch (e) {\n      const text = `the result is not JSON: ${failureText(e)}`;\n      send({ failed: { kind: \"PermanentError\", text, stack: text } });\n    }\n  };\n  process.on(\"message\", async (/** @type {any} */ { mosaikParent: message }) => {\n    if (!message) return;\n    if (message.since) jobStart.set(message.since);\n    // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.\n    if (message.job) return require(\"timers\").setImmediate(respond, await run(message));\n    if (message.exit) return exit();\n    if (message.call) {\n      const pending = calls.get(message.call);\n      calls.delete(message.call);\n      if (message.error) pending?.reject(Object.assign(new Error(message.error.message), message.error));\n      return pending?.resolve(message.value);\n    }\n    try {\n      await start(message.module);\n      respond({});\n    } catch (e) {\n      send({ failed: describe(e) });\n    }\n  });\n}",
+    "function runChild(process, require, load) {\n  const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive\n  process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.\n  const sendToParent = process.send.bind(process);\n  const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });\n  const jobStart = new Float64Array(new SharedArrayBuffer(16)).fill(Infinity); // for killDescendants\n  // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.\n  const watcher = `new (require(\"net\").Socket)({ fd: 4, writable: false }).on(\"error\", () => {}).on(\"close\", () => {\n    (${killDescendants})(process, require(\"fs\"), process.pid, require(\"worker_threads\").workerData);\n    process.kill(process.platform === \"win32\" ? process.pid : -process.pid, \"SIGKILL\");\n  }).resume()`;\n  new (require(\"worker_threads\").Worker)(watcher, { eval: true, execArgv: [], workerData: jobStart }).unref();\n  // systemd signals all processes of a service, but only the parent may react.\n  for (const signal of [\"SIGINT\", \"SIGTERM\"]) process.on(signal, () => {});\n\n  /** Apply toJSON, which a structured clone would lose. @param {any} value @returns {any} */\n  const plain = (value) => {\n    if (typeof value?.toJSON === \"function\" && !(value instanceof Date)) value = value.toJSON();\n    if (Array.isArray(value)) return value.map(plain);\n    if (Object.prototype.toString.call(value) !== \"[object Object]\") return value;\n    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));\n  };\n  const describe = (/** @type {any} */ e) => {\n    const text = failureText(e);\n    try {\n      const kinds = [];\n      for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);\n      if ([e?.name, e?.cause?.name].includes(\"AlreadyFinishedError\")) kinds.push(\"PermanentError\");\n      if (e?.name === \"StepReusedError\" && e._body?.permanent) kinds.push(\"PermanentError\");\n      const kind = kinds.find((name) => name === \"PermanentError\" || name === \"Snooze\");\n      return { kind, delay: Number(e?.delay ?? 0), text, stack: require(\"util\").inspect(e) };\n    } catch {\n      return { text, stack: text };\n    }\n  };\n  process.on(\n    \"uncaughtExceptionMonitor\",\n    (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),\n  );\n  // After this process has exited, the parent cannot find the descendants that have their own sessions.\n  const onUnexpectedExit = () => killDescendants(process, require(\"fs\"), process.pid, jobStart);\n  process.on(\"exit\", onUnexpectedExit);\n\n  /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */\n  const calls = new Map();\n  let lastCall = 0;\n  const call = (/** @type {string} */ method, /** @type {unknown[]} */ args) =>\n    new Promise((resolve, reject) => {\n      send({ call: ++lastCall, method, args: plain(args) });\n      calls.set(lastCall, { resolve, reject });\n    });\n\n  /** @type {(job: unknown) => unknown} */\n  let handler;\n  /** @type {(() => unknown) | undefined} */\n  let onChildExit;\n  const start = async (/** @type {string} */ url) => {\n    const module = await load(url);\n    const exported = (/** @type {string} */ name) => module[name] ?? module.default?.[name];\n    // The default export of a CommonJS module is its exports object.\n    handler = typeof module.default === \"function\" ? module.default : module.default?.default;\n    if (handlerProblem(handler)) throw new TypeError(`its default export ${handlerProblem(handler)}`);\n    for (const name of [\"onChildStart\", \"onChildExit\"]) {\n      const problem = exported(name) && handlerProblem(exported(name));\n      if (problem) throw new TypeError(`its export ${name} ${problem}`);\n    }\n    onChildExit = exported(\"onChildExit\");\n    await exported(\"onChildStart\")?.();\n  };\n  const exit = async () => {\n    process.off(\"exit\", onUnexpectedExit);\n    try {\n      await onChildExit?.();\n    } catch (e) {\n      console.error(\"onChildExit failed:\", e);\n    }\n    process.channel?.unref();\n    const flushAndExit = () => process.stdout.write(\"\", () => process.stderr.write(\"\", () => process.exit()));\n    require(\"timers\").setTimeout(flushAndExit, exitDelay).unref();\n  };\n  const run = async (/** @type {any} */ { job, methods, query, keepsResult }) => {\n    job.signal = new AbortController().signal; // The parent kills this process instead.\n    const define = (/** @type {string} */ name, /** @type {Function} */ value) =>\n      Object.defineProperty(job, name, { value, configurable: true });\n    /** @type {{ended?: boolean, error?: Error}} a StepUses */\n    const steps = {};\n    for (const method of methods)\n      define(method, async (/** @type {unknown[]} */ ...args) => {\n        if (steps.error) throw steps.error;\n        if (steps.ended) throw new Error(`job.${method} needs a running handler`); // The parent may have the next job.\n        return call(method, args);\n      });\n    define(\"step\", (/** @type {any} */ target, /** @type {string} */ step) => {\n      checkStep(target, step);\n      return target._forStep({ ...query, step }, steps);\n    });\n    let value;\n    try {\n      value = await handler(job);\n      checkReturned(value);\n      if (steps.error) throw steps.error;\n    } catch (e) {\n      const failed = describe(e);\n      return { failed: steps.error && failed.kind !== \"PermanentError\" ? describe(steps.error) : failed };\n    } finally {\n      steps.ended = true;\n    }\n    return { value: keepsResult ? value : undefined };\n  };\n  const respond = (/** @type {object} */ outcome) => {\n    jobStart.fill(Infinity);\n    try {\n      send(plain(outcome));\n    } catch (e) {\n      const text = `the result is not JSON: ${failureText(e)}`;\n      send({ failed: { kind: \"PermanentError\", text, stack: text } });\n    }\n  };\n  process.on(\"message\", async (/** @type {any} */ { mosaikParent: message }) => {\n    if (!message) return;\n    if (message.since) jobStart.set(message.since);\n    // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.\n    if (message.job) return require(\"timers\").setImmediate(respond, await run(message));\n    if (message.exit) return exit();\n    if (message.call) {\n      const pending = calls.get(message.call);\n      calls.delete(message.call);\n      if (message.error) pending?.reject(Object.assign(new Error(message.error.message), message.error));\n      return pending?.resolve(message.value);\n    }\n    try {\n      await start(message.module);\n      respond({});\n    } catch (e) {\n      send({ failed: describe(e) });\n    }\n  });\n}",
     "runChild(process, require, (url) => import(url));",
   ].join("\n");
 
@@ -4526,8 +4484,8 @@ function runChild(process, require, load) {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
-    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */
-    const steps = { job: job.key };
+    /** @type {{ended?: boolean, error?: Error}} a StepUses */
+    const steps = {};
     for (const method of methods)
       define(method, async (/** @type {unknown[]} */ ...args) => {
         if (steps.error) throw steps.error;
@@ -4976,7 +4934,6 @@ async function runJobs(client, path, query, handler, options) {
   }
   warnUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
-  transport.strictSteps = client.strictSteps;
   transport.claimHeaders = await workerHeaders();
   const runner =
     typeof handler === "function"
@@ -5126,7 +5083,7 @@ const lazySignal = {
 };
 
 /** Return the parameters that all steps of a job share. @param {Claim} claim @param {any} grant */
-const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time, strict: claim.strictSteps });
+const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time });
 
 /**
  * @param {Claim} claim @param {any} grant @param {StepUses} steps @param {AbortController} controller
@@ -5158,7 +5115,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
   /** @type {StepUses} */
-  const steps = { job: grant.key };
+  const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
     warnUnknownOptions("doneAndEnqueue", unknown);
@@ -5729,7 +5686,6 @@ function batchOf(items, claim, steps) {
     claim: claim.path,
     first_time: first.time,
     last_time: last.time,
-    strict: claim.strictSteps,
     ...offsets,
   };
   /** @type {Step} */
@@ -6222,7 +6178,7 @@ class Cursor extends Consumer {
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
-    const transport = new PoolTransport(this._transport.cluster, this._transport.strictSteps);
+    const transport = new PoolTransport(this._transport.cluster);
     const { shutdown } = transport;
     const forget = onAbort(signal, () => shutdown.start(Infinity));
     /** @type {Parameters<typeof runBatches>[2]} */
@@ -6803,8 +6759,7 @@ async function sendResult(claim, name, body) {
 
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
- * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
- *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
+ * @property {boolean} [strictSteps] has no effect
  */
 
 /**
@@ -6877,7 +6832,8 @@ class Network {
    */
   /** @param {string} name @param {SourceOptions} [options] */
   queue(name, options) {
-    return new Queue(this.#sourceTransport("queue", options), "queues", name);
+    checkSourceOptions("queue", options);
+    return new Queue(this._transport, "queues", name);
   }
 
   /**
@@ -6887,14 +6843,8 @@ class Network {
    * @returns {Log}
    */
   log(name, options) {
-    return new Log(this.#sourceTransport("log", options), name);
-  }
-
-  /** @param {string} method @param {SourceOptions} [options] */
-  #sourceTransport(method, options) {
-    const { strictSteps, ...unknown } = options ?? {};
-    warnUnknownOptions(method, unknown);
-    return strictSteps ? new Transport(this._transport.cluster, true) : this._transport;
+    checkSourceOptions("log", options);
+    return new Log(this._transport, name);
   }
 
   /** Return a stream. @param {string} name */
@@ -7064,6 +7014,12 @@ class Network {
 
 /** @param {string} kind @param {string} name */
 const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "vec" : kind)}/${quoted(name)}`;
+
+/** @param {string} method @param {SourceOptions} [options] */
+function checkSourceOptions(method, options) {
+  const { strictSteps, ...unknown } = options ?? {};
+  warnUnknownOptions(method, unknown);
+}
 
 
 // ---- javascript/index.mjs

@@ -84,10 +84,6 @@ export type Step = <T extends {
  * The steps of one attempt. It is a plain object, so that a child process can create it.
  */
 export type StepUses = {
-    /**
-     * the key of a job or the offset of an item
-     */
-    job?: unknown;
     uses?: Map<string, StepUse> | undefined;
     /**
      * the handler has returned
@@ -119,10 +115,6 @@ export type StepUse = {
      * a write may have been applied
      */
     unknown?: boolean | undefined;
-    /**
-     * a repetition has been reported
-     */
-    repeated?: boolean | undefined;
 };
 export type PoolOptions = {
     /**
@@ -180,8 +172,7 @@ export type ServedFunction = (argument: any, call: {
  */
 export type SourceOptions = {
     /**
-     * if the retry of a step has other keys than its first write, it throws StepReusedError, and
-     * its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
+     * has no effect
      */
     strictSteps?: boolean | undefined;
 };
@@ -781,8 +772,7 @@ export class Cell extends Collection<any> {
 }
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
- * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
- *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
+ * @property {boolean} [strictSteps] has no effect
  */
 /**
  * Return a client for a network. No connection is opened until the first request.
@@ -1265,7 +1255,6 @@ export class Network {
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
     follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
-    #private;
 }
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
 export class PermanentError extends Error {
@@ -1473,9 +1462,9 @@ export class Snooze extends Error {
     delay: number;
 }
 /**
- * A step was used for two writes: an attempt has used it for different writes, or a retry has used it with another method.
- * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
- * another method or other keys makes its job a dead letter.
+ * A step was used for two writes. The attempt fails, even if the handler catches this. If one attempt uses a step twice, the
+ * job is retried according to its policy; only a write that has thrown may be repeated. If a retry uses a step with another
+ * method or other keys, the job becomes a dead letter.
  */
 export class StepReusedError extends MosaikError {
 }
@@ -1675,10 +1664,9 @@ declare class Collection<T = any> {
 }
 /** Sends the requests of one client. */
 declare class Transport {
-    /** @param {Cluster} cluster @param {boolean} [strictSteps] applies to the jobs and cursors that the transport claims */
-    constructor(cluster: Cluster, strictSteps?: boolean);
+    /** @param {Cluster} cluster */
+    constructor(cluster: Cluster);
     cluster: Cluster;
-    strictSteps: boolean;
     timeout: number;
     isStep: boolean;
     /** @type {Record<string, string>} */

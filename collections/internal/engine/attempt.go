@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -18,14 +17,10 @@ import (
 // Attempt is one delivery of a job, an item or a batch to a handler. It gives the handler's steps their identities. It is safe for
 // concurrent use.
 type Attempt struct {
-	// Source is the queue or the log. Source, Delivery and Strict are constant.
+	// Source is the queue or the log. Source and Delivery are constant.
 	Source   *Collection
 	Delivery replica.Delivery
-	// Strict applies StrictSteps.
-	Strict bool
-	Steps  StepUses
-	// changedKeys is set once a step has had other keys than in an earlier attempt.
-	changedKeys atomic.Bool
+	Steps    StepUses
 
 	// marking is a semaphore that guards mark. The first step creates it.
 	create  sync.Once

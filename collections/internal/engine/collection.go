@@ -41,9 +41,7 @@ type Collection struct {
 	InTxn, IsReplica bool
 	// Capacity is the limit requested with Bounded. Zero means that the option was not given.
 	Capacity uint64
-	// StrictSteps is set by the option of that name.
-	StrictSteps bool
-	Types       *coding.Types
+	Types    *coding.Types
 	// PriorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
 	PriorityTypes *coding.Types
 	Local         *Local
@@ -82,7 +80,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		return nil, err
 	}
 	c := &Collection{
-		Name: o.Name, Kind: k, Capacity: o.Capacity, StrictSteps: o.StrictSteps, Types: t, PriorityTypes: priorities, Local: own,
+		Name: o.Name, Kind: k, Capacity: o.Capacity, Types: t, PriorityTypes: priorities, Local: own,
 		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
 	}
 	t.Skipped.Logger, t.WarnOnce = own.newLogger, own.warnOnce

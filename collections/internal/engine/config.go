@@ -17,7 +17,6 @@ type Config struct {
 	Capacity    uint64           // see Bounded; zero if not set
 	Lease       time.Duration    // see LeaseTime
 	Quota       *int64           // see Quota; nil if the option is not given
-	StrictSteps bool             // see StrictSteps
 	ShareValues bool             // see ShareValues
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket

@@ -121,9 +121,7 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 			Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.call.name, part), Tentative: id.tentative, Name: id.Name, Step: id.step, Call: id.call,
 			Input: &id.input, Digest: request.StepShape(),
 		}
-		if id.call.attempt.Strict {
-			o.SetStrict()
-		}
+		o.SetStrict()
 		return o
 	}
 	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative}
@@ -150,9 +148,6 @@ func (id *WriteID) TentativeIdentity(key *replica.Text) *replica.Identity {
 	o := id.Identity(&request, 0)
 	if o != nil {
 		o.Tentative, o.Echo = true, key != nil
-	}
-	if o != nil && id.call != nil {
-		id.call.opaque = true
 	}
 	if key == nil {
 		o.SetStepMethod(replica.MethodTx)

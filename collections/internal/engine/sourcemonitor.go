@@ -28,7 +28,7 @@ type sourceMonitor struct {
 	mu      sync.Mutex
 	sources map[sourceKey]*monitoredSource
 
-	changedSteps, repeatedSteps stepCounter
+	changedSteps stepCounter
 }
 
 // sourceKey identifies a source in a collection.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -35,11 +34,8 @@ type stepCall struct {
 	name    string
 	// batch is set if the step covers several items.
 	batch bool
-	// digest describes the request. opaque is set if it does not describe all of it, because the request has a function.
+	// digest describes the request, except for a function that it has.
 	digest uint64
-	opaque bool
-	// changed is set once the call is known to differ from the write of an earlier attempt.
-	changed atomic.Bool
 }
 
 // stepUse is the latest call with a step.
@@ -50,18 +46,14 @@ type stepUse struct {
 	inFlight int
 	// decided is set once a call has received the outcome, and unknown once a command may have been applied.
 	decided, unknown bool
-	// repeated is set once a repetition has been reported.
-	repeated bool
 }
 
-// idle reports whether the step has neither an outcome nor a command in flight.
-func (u *stepUse) idle() bool { return u.inFlight == 0 && !u.decided }
-
-// admits reports whether a call may use the step. Equal requests of a batch are likely to come from a loop over its items.
+// admits reports whether a call may use the step. Only a write that has failed can be repeated, because an equal write after a
+// success may come from a loop that intends both. If the failed write may have been applied, the new one must equal it.
 func (u *stepUse) admits(call *stepCall, target id.ID) bool {
+	failed := u.inFlight == 0 && !u.decided
 	equal := u.target == target && u.call.digest == call.digest
-	mayRepeat := !call.opaque && !call.batch && !call.attempt.Strict
-	return u.call == call || (u.idle() && !u.unknown) || (equal && (u.idle() || mayRepeat))
+	return u.call == call || (failed && (equal || !u.unknown))
 }
 
 // executeTracked executes a command. For a step, it also records the use and reports a duplicate.
@@ -92,12 +84,9 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 	}
 	call := o.Call.(*stepCall)
 	s := &call.attempt.Steps
-	u, firstRepetition, err := s.reserve(call, c.Local.Access.Group)
+	u, err := s.reserve(call, c.Local.Access.Group)
 	if err != nil {
 		return nil, err
-	}
-	if firstRepetition {
-		call.reportRepetition(c)
 	}
 	return func(res *exchange.Reply, decided bool, err error) error {
 		if err == nil {
@@ -116,12 +105,11 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 	}, nil
 }
 
-// reserve counts a command of the call as in flight, or fails if another write has its step. firstRepetition is set for the first
-// call that repeats a write that has its outcome or is in flight.
-func (s *StepUses) reserve(call *stepCall, target id.ID) (u *stepUse, firstRepetition bool, _ error) {
+// reserve counts a command of the call as in flight, or fails if another write has its step.
+func (s *StepUses) reserve(call *stepCall, target id.ID) (*stepUse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	u = s.byName[call.name]
+	u := s.byName[call.name]
 	if u == nil {
 		if s.byName == nil {
 			s.byName = make(map[string]*stepUse)
@@ -132,13 +120,11 @@ func (s *StepUses) reserve(call *stepCall, target id.ID) (u *stepUse, firstRepet
 	if !u.admits(call, target) {
 		err := call.reuseError()
 		s.err = cmp.Or(s.err, err)
-		return nil, false, err
+		return nil, err
 	}
-	firstRepetition = u.call != call && !u.idle() && !u.repeated
-	u.repeated = u.repeated || firstRepetition
 	u.call, u.target = call, target
 	u.inFlight++
-	return u, firstRepetition, nil
+	return u, nil
 }
 
 func (call *stepCall) reuseError() error {

@@ -154,7 +154,7 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) e
 			return context.Cause(ctx)
 		}
 		leased, stop := r.whileLeased(ctx)
-		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit), Strict: s.log.coll.StrictSteps}
+		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit)}
 		split, err := s.callHandler(a.Context(leased), batch)
 		interrupted := leased.Err() != nil
 		stop()

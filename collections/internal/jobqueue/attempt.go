@@ -236,7 +236,7 @@ func FailureOp(claim replica.JobRef, err error) replica.Op {
 
 func isPermanent(err error) bool {
 	_, ok := errors.AsType[permanentError](err)
-	return ok || errors.Is(err, fault.ErrAlreadyFinished) || engine.ViolatesStrictSteps(err)
+	return ok || errors.Is(err, fault.ErrAlreadyFinished) || engine.IsChangedStep(err)
 }
 
 // errorMessage returns the text of err as valid UTF-8 that fits into a job's state.

@@ -147,7 +147,7 @@ func (c *clientClaims) AttemptOf(ctx context.Context, d clientopt.Delivery) (cli
 	if err != nil {
 		return nil, err
 	}
-	a, claim := &engine.Attempt{Source: c.Collection, Strict: d.Strict}, replica.JobRef{Key: credential.Key, Token: credential.Number}
+	a, claim := &engine.Attempt{Source: c.Collection}, replica.JobRef{Key: credential.Key, Token: credential.Number}
 	switch {
 	case d.First != 0:
 		batch := replica.Unit{Range: replica.Range{First: d.First, Last: d.Last}, FirstTime: d.FirstTime.UnixNano(), LastTime: d.LastTime.UnixNano()}

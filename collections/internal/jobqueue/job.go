@@ -68,7 +68,7 @@ func (c *Claimer) NewJob(claim Claim, lease, deadline time.Duration) *ClaimedJob
 		claimer: c, claim: claim, lease: lease, running: engine.RunningJob{Queue: c.Collection.Local, Key: claim.Row.Key},
 		extendSem: make(chan struct{}, 1), deadline: deadline, shortened: make(chan struct{}),
 	}
-	j.attempt.Source, j.attempt.Delivery, j.attempt.Strict = c.Collection, replica.Delivery{Claim: j.Ref()}, c.Collection.StrictSteps
+	j.attempt.Source, j.attempt.Delivery = c.Collection, replica.Delivery{Claim: j.Ref()}
 	if c.Collection.Kind == engine.KindLog {
 		j.attempt.Delivery = replica.ItemDelivery(j.Ref(), claim.Origin.EnqueuedAt, claim.History)
 	}

@@ -10,7 +10,7 @@ import (
 // The [Identity.Digest] of a step is its shape, which describes the method and the keys of the write, but not its values. A target
 // compares the shape of a repetition with that of the first write. Zero matches every shape, and the steps that v0.8 has stored have only zero.
 //
-// For example, if a step has put the key "a" and its retry puts "b", the retry gets the first outcome with the change OtherKeys.
+// For example, if a step has put the key "a" and its retry puts "b", the result of the retry has the change OtherKeys.
 //
 // The bits are stored in logs and snapshots, and must not change.
 const (

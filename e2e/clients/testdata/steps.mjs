@@ -17,11 +17,11 @@ export default async function bill(job) {
   if (typeof job.value === "string") return change(job);
   latest = job;
   const key = await job.id();
-  const numbers = await Promise.all([0, 1].map(() => job.step(sums, "number").add("invoice")));
+  const number = await job.step(sums, "number").add("invoice");
   const paid = await job.step(sums, "pay").txn({ expect: { [key]: 7 }, add: { paid: 1 } });
   const opened = await job.step(sums, "open").update(key, (old) => equal(old, undefined) ?? 7);
   const count = await job.step(sums, "count").update("count", (n = 0) => n + 1);
-  equal([numbers, paid.ok, opened, count], [[job.value, job.value], false, 7, job.value]);
+  equal([number, paid.ok, opened, count], [job.value, false, 7, job.value]);
   if (job.attempt === 1) return job.step(sums, "pay").add("paid").catch(ignore(StepReusedError));
   assert.match(job.lastError, /already used the step "pay"/);
   await sums.put("billed", job.value);
@@ -96,23 +96,17 @@ const scenarios = {
 
   async changed() {
     await create();
-    const warnings = [];
-    console.warn = (text) => warnings.push(text);
     await queue.setPolicy({ maxAttempts: 3, backoff: 1 });
-    for (const [strictSteps, processes, want] of [
-      [false, undefined, "method 3"],
-      [true, undefined, "keys 2,method 2,twice 3"],
-      [true, 1, "keys 2,method 2,twice 3"],
-    ]) {
+    for (const [source, processes] of [[queue], [queue, 1], [net.queue(queue.name, { strictSteps: false })]]) {
       for (const kind of ["values", "keys", "method", "twice"]) await queue.push(kind, { key: kind });
       const drained = async () => (await all(queue.items())).every((job) => job.state === "failed");
-      await runUntil(net.queue(queue.name, { strictSteps }), processes, drained);
+      await runUntil(source, processes, drained);
       equal(
         (await all(queue.items()))
           .map((job) => `${job.key} ${job.attempts}`)
           .sort()
           .join(),
-        want,
+        "keys 2,method 2,twice 3",
       );
     }
     equal(await Promise.all(["values", "keys", "method", "twice", "other"].map((key) => sums.get(key))), [
@@ -122,7 +116,6 @@ const scenarios = {
       3,
       undefined,
     ]);
-    equal(warnings.filter((text) => text.includes('step "write" of job keys has other keys')).length, 1);
     const write = (batch) =>
       batch
         .step(sums, "write")
@@ -130,26 +123,8 @@ const scenarios = {
         .then(() => Promise.reject(new RangeError()));
     await log.append(1);
     for (const error of [RangeError, StepReusedError]) {
-      await assert.rejects(net.log(log.name, { strictSteps: true }).cursor("c").run(write), error);
+      await assert.rejects(log.cursor("c").run(write), error);
     }
-  },
-
-  /** A loop visits one element three times. */
-  async repeated() {
-    const [source, target, stop] = [net.queue("work"), net.map("sums"), new AbortController()];
-    const [warnings, results] = [[], []];
-    console.warn = (text) => warnings.push(text);
-    await source.push("order", { key: "seven" });
-    const mark = async (job) => {
-      try {
-        for (const seller of ["ann", "ann", "ann", "bob"]) results.push(await job.step(target, seller).add(seller));
-      } finally {
-        stop.abort();
-      }
-    };
-    await source.runPool(mark, { signal: stop.signal });
-    equal([results, await all(source.items()), warnings.length], [[1, 1, 1, 1], [], 1]);
-    assert.match(warnings[0], /has repeated the step "ann" of job seven/);
   },
 
   async hedged() {

@@ -4,8 +4,6 @@ import asyncio
 import concurrent.futures
 import contextlib
 import copy
-import io
-import logging
 import sys
 import threading
 import uuid
@@ -32,11 +30,11 @@ def bill(job: mosaik.Job) -> None:
     """The first attempt ignores the reuse of a step, and the second must get the same outcomes."""
     key = job.id()
     with concurrent.futures.ThreadPoolExecutor() as threads:
-        numbers = list(threads.map(lambda _: job.step(sums, "number").add("invoice"), range(2)))
+        number = threads.submit(lambda: job.step(sums, "number").add("invoice")).result()
     paid = job.step(sums, "pay").txn(expect={key: 7}, add={"paid": 1})
     opened = job.step(sums, "open").update(key, open_account)
     count = job.step(sums, "count").update("count", lambda n: (n or 0) + 1)
-    equal((numbers, paid.ok, opened, count), ([job.value] * 2, False, 7, job.value))
+    equal((number, paid.ok, opened, count), (job.value, False, 7, job.value))
     if job.attempt == 1:
         with contextlib.suppress(mosaik.StepReusedError):
             job.step(sums, "pay").add("paid")
@@ -164,20 +162,13 @@ class Drained:
 
 def changed() -> None:
     create()
-    warnings = io.StringIO()
-    logging.getLogger("mosaik").addHandler(logging.StreamHandler(warnings))
     queue.set_policy(mosaik.JobPolicy(max_attempts=3, backoff=0.001))
-    for strict, processes, want in (
-        (False, None, {"method": 3}),
-        (True, None, {"keys": 2, "method": 2, "twice": 3}),
-        (True, 1, {"keys": 2, "method": 2, "twice": 3}),
-    ):
+    for source, processes in ((queue, None), (queue, 1), (net.queue(queue.name, strict_steps=False), None)):
         for kind in ("values", "keys", "method", "twice"):
             queue.push(kind, kind)
-        net.queue(queue.name, strict_steps=strict).run_pool(change, stop=Drained(), processes=processes)
-        equal({job["key"]: job["attempts"] for job in queue.items()}, want)
+        source.run_pool(change, stop=Drained(), processes=processes)
+        equal({job["key"]: job["attempts"] for job in queue.items()}, {"keys": 2, "method": 2, "twice": 3})
     equal([sums.get(key) for key in ("values", "keys", "method", "twice", "other")], [3, 3, 3, 3, None])
-    equal(warnings.getvalue().count("step 'write' of job keys has other keys"), 1)
 
     def write(batch: mosaik.Batch) -> None:
         batch.step(sums, "write").add(str(uuid.uuid4()))
@@ -186,22 +177,7 @@ def changed() -> None:
     log.append(1)
     for error in (KeyError, mosaik.StepReusedError):
         with contextlib.suppress(error):
-            net.log(log.name, strict_steps=True).cursor("c").run(write)
-
-
-def repeated() -> None:
-    """A loop visits one element three times."""
-    warnings = io.StringIO()
-    logging.getLogger("mosaik").addHandler(logging.StreamHandler(warnings))
-    source, target = net.queue("work"), net.map("sums")
-    source.push("order", "seven")
-    job = source.take(wait=30)
-    assert job is not None
-    with job:
-        equal([job.step(target, seller).add(seller) for seller in ("ann", "ann", "ann", "bob")], [1] * 4)
-    equal(list(source.items()), [])
-    equal(warnings.getvalue().count("has repeated the step"), 1)
-    assert "step 'ann' of job seven" in warnings.getvalue()
+            log.cursor("c").run(write)
 
 
 def hedged() -> None:

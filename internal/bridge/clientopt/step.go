@@ -14,8 +14,6 @@ type Delivery struct {
 	First, Last uint64
 	// FirstTime and LastTime are the times of those items. The item of a worker group has only LastTime.
 	FirstTime, LastTime time.Time
-	// Strict applies collections.StrictSteps to the steps of the delivery.
-	Strict bool
 }
 
 // Attempt identifies the steps of a [Delivery]. Its methods fail with collections.ErrLost if the bearer has lost its lease.
@@ -25,10 +23,6 @@ type Attempt interface {
 	// BindStep is like collections.Step, but all writes with the context count as one call, so the bearer must detect the reuse
 	// of a step. key is the default key of a job that the step enqueues.
 	BindStep(ctx context.Context, name string) (_ context.Context, key string, err error)
-	// ChangedKeys reports whether a step has returned the outcome of a write with other keys.
-	ChangedKeys() bool
-	// CountRepetition updates the metric for a step that the attempt has used for several equal writes.
-	CountRepetition()
 }
 
 // StepSource is the backend of the client of a queue or a log.

@@ -146,8 +146,8 @@ function runChild(process, require, load) {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
-    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */
-    const steps = { job: job.key };
+    /** @type {{ended?: boolean, error?: Error}} a StepUses */
+    const steps = {};
     for (const method of methods)
       define(method, async (/** @type {unknown[]} */ ...args) => {
         if (steps.error) throw steps.error;

@@ -52,9 +52,9 @@ export class LogFullError extends MosaikError {
 }
 
 /**
- * A step was used for two writes: an attempt has used it for different writes, or a retry has used it with another method.
- * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
- * another method or other keys makes its job a dead letter.
+ * A step was used for two writes. The attempt fails, even if the handler catches this. If one attempt uses a step twice, the
+ * job is retried according to its policy; only a write that has thrown may be repeated. If a retry uses a step with another
+ * method or other keys, the job becomes a dead letter.
  */
 export class StepReusedError extends MosaikError {
   name = "StepReusedError";

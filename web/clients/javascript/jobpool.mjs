@@ -45,7 +45,6 @@ export async function runJobs(client, path, query, handler, options) {
   }
   warnUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
-  transport.strictSteps = client.strictSteps;
   transport.claimHeaders = await workerHeaders();
   const runner =
     typeof handler === "function"
@@ -195,7 +194,7 @@ const lazySignal = {
 };
 
 /** Return the parameters that all steps of a job share. @param {Claim} claim @param {any} grant */
-const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time, strict: claim.strictSteps });
+const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time });
 
 /**
  * @param {Claim} claim @param {any} grant @param {StepUses} steps @param {AbortController} controller
@@ -227,7 +226,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
   /** @type {StepUses} */
-  const steps = { job: grant.key };
+  const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
     warnUnknownOptions("doneAndEnqueue", unknown);

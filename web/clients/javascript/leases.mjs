@@ -61,11 +61,6 @@ export class Claim {
     this.duration = grant.lease_ms;
   }
 
-  /** The value of the parameter strict for the steps under the lease. */
-  get strictSteps() {
-    return this.#transport.strictSteps ? "true" : "";
-  }
-
   /** The path of the lease, relative to the API's root. */
   get path() {
     return this.#path;

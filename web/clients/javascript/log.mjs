@@ -403,7 +403,7 @@ export class Cursor extends Consumer {
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
-    const transport = new PoolTransport(this._transport.cluster, this._transport.strictSteps);
+    const transport = new PoolTransport(this._transport.cluster);
     const { shutdown } = transport;
     const forget = onAbort(signal, () => shutdown.start(Infinity));
     /** @type {Parameters<typeof runBatches>[2]} */

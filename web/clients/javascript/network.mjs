@@ -22,8 +22,7 @@ import { Transport } from "./transport.mjs";
 
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
- * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
- *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
+ * @property {boolean} [strictSteps] has no effect
  */
 
 /**
@@ -96,7 +95,8 @@ export class Network {
    */
   /** @param {string} name @param {SourceOptions} [options] */
   queue(name, options) {
-    return new Queue(this.#sourceTransport("queue", options), "queues", name);
+    checkSourceOptions("queue", options);
+    return new Queue(this._transport, "queues", name);
   }
 
   /**
@@ -106,14 +106,8 @@ export class Network {
    * @returns {Log}
    */
   log(name, options) {
-    return new Log(this.#sourceTransport("log", options), name);
-  }
-
-  /** @param {string} method @param {SourceOptions} [options] */
-  #sourceTransport(method, options) {
-    const { strictSteps, ...unknown } = options ?? {};
-    warnUnknownOptions(method, unknown);
-    return strictSteps ? new Transport(this._transport.cluster, true) : this._transport;
+    checkSourceOptions("log", options);
+    return new Log(this._transport, name);
   }
 
   /** Return a stream. @param {string} name */
@@ -283,3 +277,9 @@ export class Network {
 
 /** @param {string} kind @param {string} name */
 const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "vec" : kind)}/${quoted(name)}`;
+
+/** @param {string} method @param {SourceOptions} [options] */
+function checkSourceOptions(method, options) {
+  const { strictSteps, ...unknown } = options ?? {};
+  warnUnknownOptions(method, unknown);
+}

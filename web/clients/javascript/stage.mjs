@@ -38,7 +38,6 @@ function batchOf(items, claim, steps) {
     claim: claim.path,
     first_time: first.time,
     last_time: last.time,
-    strict: claim.strictSteps,
     ...offsets,
   };
   /** @type {Step} */

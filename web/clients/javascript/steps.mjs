@@ -1,6 +1,6 @@
 // Steps: the writes of a handler that happen once.
 
-import { encoded, plainText, queryText } from "./encoding.mjs";
+import { encoded, queryText } from "./encoding.mjs";
 import {
   AlreadyFinishedError,
   examinable,
@@ -22,7 +22,6 @@ import { checkReturned } from "./handlers.mjs";
  *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
  *
  * @typedef {object} StepUses The steps of one attempt. It is a plain object, so that a child process can create it.
- * @property {unknown} [job] the key of a job or the offset of an item
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
@@ -33,7 +32,6 @@ import { checkReturned } from "./handlers.mjs";
  * @property {number} inFlight
  * @property {boolean} [decided] a write has received the outcome
  * @property {boolean} [unknown] a write may have been applied
- * @property {boolean} [repeated] a repetition has been reported
  */
 
 /** Call a handler, and throw if it has reused a step. @param {StepUses} steps @param {() => unknown} handler */
@@ -53,9 +51,9 @@ export async function withSteps(steps, handler) {
 /**
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
- * @template {{value: any}} T
+ * @template T
  * @param {StepUses} steps @param {StepQuery} query @param {string} url @param {APIRequest} request
- * @param {(request: APIRequest) => Promise<T>} send
+ * @param {() => Promise<T>} send
  */
 export async function useStep(steps, query, url, request, send) {
   const { method, path, headers = {} } = request;
@@ -68,33 +66,28 @@ export async function useStep(steps, query, url, request, send) {
   const text = [method, url + path + queryText(request.query ?? {}), body].join(" ");
   /** @type {StepUse} */
   const use = steps.uses?.get(query.step) ?? { text, inFlight: 0 };
-  const idle = !use.inFlight && !use.decided;
-  // Equal writes of a batch are likely to come from a loop over its items.
-  const mayRepeat = !(update || batch || query.strict);
-  if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
+  // An equal write after a success may come from a loop that intends both.
+  const unusedOrFailed = !use.inFlight && !use.decided;
+  if (!(unusedOrFailed && (use.text === text || !use.unknown))) {
     const error = reuseError(query.step, batch);
     steps.error ??= error;
     throw error;
   }
   (steps.uses ??= new Map()).set(query.step, use);
-  const firstRepetition = !idle && !use.repeated;
-  use.repeated ||= firstRepetition;
   use.text = text;
   use.inFlight++;
   steps.possibleOutcomes = (steps.possibleOutcomes ?? 0) + 1;
   try {
-    const response = await send(firstRepetition ? reportRepetition(steps, query, request) : request);
+    const response = await send();
     use.decided = true;
-    checkKeys(steps, query, response.value);
     return response;
   } catch (e) {
     const finished = e instanceof MosaikError && e._body.already_finished;
     if (e instanceof MosaikError && e.effect === "none") use.decided ||= isMissing(e) || (isConflict(e) && !update);
     else use.unknown = true;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
-    if (e instanceof MosaikError) checkKeys(steps, query, e._body);
     if (e instanceof MosaikError && e._body.step_reused) {
-      const error = new StepReusedError(409, { ...e._body, permanent: Boolean(query.strict) });
+      const error = new StepReusedError(409, { ...e._body, permanent: true });
       steps.error ??= error;
       throw error;
     }
@@ -102,36 +95,6 @@ export async function useStep(steps, query, url, request, send) {
   } finally {
     use.inFlight--;
   }
-}
-
-/** Describe the job, item or batch of a step. @param {StepUses} steps @param {StepQuery} query */
-const describeWork = (steps, query) =>
-  query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
-
-/**
- * Warn about an equal write, and return a request that the server counts in its metric.
- * @param {StepUses} steps @param {StepQuery} query @param {APIRequest} request @returns {APIRequest}
- */
-function reportRepetition(steps, query, request) {
-  const work = describeWork(steps, query);
-  console.warn(
-    `an attempt has repeated the step "${query.step}" of ${work} with an equal write, which is applied only once; ` +
-      "if that is not intended, give each write its own name and use strictSteps",
-  );
-  return { ...request, optional: { ...request.optional, repeated: "true" } };
-}
-
-/**
- * Warn if the body of a response has the outcome of a write with other keys.
- * @param {StepUses} steps @param {StepQuery} query @param {any} body
- */
-function checkKeys(steps, query, body) {
-  if (!body?.other_keys) return;
-  const work = describeWork(steps, query);
-  console.warn(
-    `the retry of the step "${query.step}" of ${work} has other keys than its first write, and was not applied; ` +
-      "if that is not intended, name steps by a stable id and use strictSteps",
-  );
 }
 
 /** @param {string} name @param {boolean} batch */

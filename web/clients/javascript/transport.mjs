@@ -31,10 +31,9 @@ function laneOf({ lane = "call", stream, delivery, path, query }) {
 
 /** Sends the requests of one client. */
 export class Transport {
-  /** @param {Cluster} cluster @param {boolean} [strictSteps] applies to the jobs and cursors that the transport claims */
-  constructor(cluster, strictSteps = false) {
+  /** @param {Cluster} cluster */
+  constructor(cluster) {
     this.cluster = cluster;
-    this.strictSteps = strictSteps;
     this.timeout = cluster.timeout;
     this.isStep = false;
     /** @type {Record<string, string>} */
@@ -283,8 +282,9 @@ export class StepTransport extends Transport {
   /** @override @param {APIRequest} request */
   async send(request) {
     if (request.method === "GET") return super.send(request);
-    const send = (/** @type {APIRequest} */ write) =>
-      super.send({ ...write, query: { ...write.query, ...this.#query }, delivery: "repeatable" });
+    // Without strict, a server of v0.14 accepts a retry with other keys.
+    const query = { ...request.query, ...this.#query, strict: "true" };
+    const send = () => super.send({ ...request, query, delivery: "repeatable" });
     return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }
 }

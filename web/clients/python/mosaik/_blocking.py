@@ -88,17 +88,12 @@ class Network:
         return Cell(self._core.once(name))
 
     def queue(self, name: str, *, strict_steps: bool = False) -> Queue:
-        """Return a job queue.
-
-        If the retry of a step has other keys than its first write, it gets the first outcome and logs a warning. With
-        strict_steps, it raises StepReusedError instead, and the job becomes a dead letter.
-        See docs/guide/exactly-once.md.
-        """
-        return Queue(self._core.queue(name, strict_steps=strict_steps))
+        """Return a job queue. strict_steps has no effect."""
+        return Queue(self._core.queue(name))
 
     def log(self, name: str, *, strict_steps: bool = False) -> Log:
-        """Return a durable log. strict_steps is as for a queue, and applies to worker groups and to Cursor.run."""
-        return Log(self._core.log(name, strict_steps=strict_steps))
+        """Return a durable log. strict_steps has no effect."""
+        return Log(self._core.log(name))
 
     def stream(self, name: str) -> Stream:
         """Return a stream."""

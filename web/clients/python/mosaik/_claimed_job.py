@@ -27,7 +27,7 @@ from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
-from ._steps import StepUses, strict_query
+from ._steps import StepUses
 from ._transport import Transport
 
 
@@ -43,7 +43,7 @@ _AsyncTarget = TypeVar("_AsyncTarget", bound=AsyncTarget)
 class AsyncJob:
     """The asyncio form of Job, for an "async with" statement."""
 
-    def __init__(self, claim: Claim, grant: Mapping[str, Any], strict_steps: bool = False) -> None:
+    def __init__(self, claim: Claim, grant: Mapping[str, Any]) -> None:
         self._claim = claim
         self.key: Any = grant.get("key", grant.get("offset"))
         self.value: Any = grant.get("value")
@@ -55,10 +55,10 @@ class AsyncJob:
         self.trace: dict[str, str] = grant.get("trace", {})
         self.keeps_result: bool = grant.get("keeps_result", False)
         self.lost = self.canceled = AsyncFlag(claim.lost)
-        self._steps, self._strict_steps = StepUses(self.key), strict_steps
+        self._steps = StepUses()
 
     def step(self, target: _AsyncTarget, name: str) -> _AsyncTarget:
-        query = {"claim": self._claim.path, "step": name, **self._item_query(), **strict_query(self._strict_steps)}
+        query = {"claim": self._claim.path, "step": name, **self._item_query()}
         return self._steps.bind(target, query)
 
     async def id(self) -> str:
@@ -181,7 +181,6 @@ class JobClaimer:
     _transport: Transport
     _path: str  # has the routes "take" and "jobs/..."
     _take_query: Mapping[str, Any] = {}
-    _strict_steps = False
 
     async def _take(self, wait: float, lease: float, stop: Flag | None) -> AsyncJob | None:
         transport, until = self._transport, time.monotonic() + wait
@@ -219,7 +218,7 @@ class JobClaimer:
         return None
 
     def _job(self, grant: Mapping[str, Any], age: Stopwatch) -> AsyncJob:
-        return AsyncJob(Claim(self._transport, self._path + "/jobs", grant, age), grant, self._strict_steps)
+        return AsyncJob(Claim(self._transport, self._path + "/jobs", grant, age), grant)
 
     async def _withdraw(self, grant: Mapping[str, Any]) -> None:
         path = f"{self._path}/jobs/{grant['id']}/snooze"

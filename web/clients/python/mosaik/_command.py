@@ -70,7 +70,7 @@ def _parsers() -> tuple[argparse.ArgumentParser, argparse.ArgumentParser]:
         help="process items with the same value of this field in order",
     )
     add("--start", metavar="POSITION", default="", help="where a new worker group starts (default: oldest)")
-    add("--strict-steps", action="store_true", help="make a job a dead letter if the retry of a step has other keys")
+    add("--strict-steps", action="store_true", help=argparse.SUPPRESS)  # has no effect
     add("--processes", metavar="N", type=int, default=_usable_cpus(), help="(default: the number of usable CPUs)")
     add("--max-jobs-per-child", metavar="N", type=int, help="replace a child process after this many jobs")
     add("--on-child-start", metavar="MODULE:HOOK", action=_Once, help="called in each child before its first job")
@@ -145,9 +145,9 @@ def _run_worker(flags: argparse.Namespace, handler: Any) -> None:
         flags.url, token_file=flags.token_file, ca_file=flags.ca_file
     )
     if flags.queue is not None:
-        source = net.queue(flags.queue, strict_steps=flags.strict_steps)
+        source = net.queue(flags.queue)
     else:
-        log = net.log(flags.log, strict_steps=flags.strict_steps)
+        log = net.log(flags.log)
         source = log.workers(flags.group, order_by=flags.order_by, start=flags.start)
     grace = flags.grace_period
     with stop_on_signals(None, lambda: _limit_lifetime(grace - _EXIT_TIME)) as stop:

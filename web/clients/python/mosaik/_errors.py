@@ -50,8 +50,8 @@ class LogFullError(Error):
 class StepReusedError(Error):
     """A step was used for two writes. The attempt fails, even if the handler catches this.
 
-    An attempt has used the step for different writes, or a retry has used it with another method. With strict_steps,
-    an equal second write fails too, and a retry with another method or other keys makes its job a dead letter.
+    If one attempt uses a step twice, the job is retried according to its policy; only a write that has raised an error
+    may be repeated. If a retry uses a step with another method or other keys, the job becomes a dead letter.
     """
 
     __module__ = "mosaik"

@@ -26,7 +26,7 @@ from ._pool import StopEvent
 from ._runtime import AsyncFlag, Flag, T
 from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage
-from ._steps import StepUses, strict_query
+from ._steps import StepUses
 from ._transport import Transport
 
 Position = Union[int, str, datetime.datetime]
@@ -82,9 +82,8 @@ class AsyncLog:
 
     _has_steps = True
 
-    def __init__(self, transport: Transport, name: str, strict_steps: bool = False) -> None:
+    def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self.name, self._path = transport, name, "logs/" + quoted(name)
-        self._strict_steps = strict_steps
 
     async def append(
         self,
@@ -314,7 +313,6 @@ class AsyncCursor(AsyncConsumer):
         batch, first, last = Batch(items), items[0], items[-1]
         offsets = {"first_offset": str(first.offset), "last_offset": str(last.offset)}
         batch._query = {"claim": self._claim.path, "first_time": first.time, "last_time": last.time, **offsets}
-        batch._query.update(strict_query(self._log._strict_steps))
         batch._steps = steps
         return batch
 
@@ -370,7 +368,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
 
     def __init__(self, log: AsyncLog, name: str, take_query: Mapping[str, Any]) -> None:
         super().__init__(log, "workers", name)
-        self._take_query, self._strict_steps = take_query, log._strict_steps
+        self._take_query = take_query
 
     async def seek(self, to: Position) -> None:
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})

@@ -63,12 +63,10 @@ class AsyncNetwork:
         return AsyncCell(self._transport, "onces", name)
 
     def queue(self, name: str, *, strict_steps: bool = False) -> AsyncQueue:
-        queue = AsyncQueue(self._transport, "queues", name)
-        queue._strict_steps = strict_steps
-        return queue
+        return AsyncQueue(self._transport, "queues", name)
 
     def log(self, name: str, *, strict_steps: bool = False) -> AsyncLog:
-        return AsyncLog(self._transport, name, strict_steps)
+        return AsyncLog(self._transport, name)
 
     def stream(self, name: str) -> AsyncStream:
         return AsyncStream(self._transport, name)

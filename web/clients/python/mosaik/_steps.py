@@ -12,7 +12,7 @@ from typing import Any
 
 from ._attempts import Delivery, Request, Response
 from ._cluster import Cluster
-from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, logger, needs_split
+from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, needs_split
 from ._runtime import T, process_id
 from ._transport import Transport
 
@@ -25,7 +25,6 @@ class _StepUse:
     in_flight: int = 0
     decided: bool = False  # a write has received the outcome
     unknown: bool = False  # a write may have been applied
-    repeated: bool = False  # a repetition has been reported
 
 
 class StepUses:
@@ -34,9 +33,7 @@ class StepUses:
     A collection cannot tell a second write with a step from the first write of a retry, and would drop it.
     """
 
-    def __init__(self, job: object = None) -> None:
-        """job is the key of a job or the offset of an item, or None for a batch."""
-        self._job = job
+    def __init__(self) -> None:
         self._lock = threading.Lock()
         self._uses: dict[str, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
@@ -71,8 +68,8 @@ class StepUses:
         return result
 
     @contextlib.contextmanager
-    def use(self, query: dict[str, str], url: str, request: Request) -> Iterator[Request]:
-        """Enclose a write, and yield the request to send. Raise an Error if another write has its step."""
+    def use(self, query: dict[str, str], url: str, request: Request) -> Iterator[None]:
+        """Enclose a write. Raise an Error if another write has its step."""
         name, update = str(query["step"]), _is_update(request)
         batch = query.get("first_offset") != query.get("last_offset")
         head = repr((url, request.method, request.path, request.query)).encode()
@@ -82,30 +79,26 @@ class StepUses:
                 message = 'a step needs a handler, or the "with" block of a job, that is running in this process'
                 raise Error("failed_precondition", message)
             use = self._uses.setdefault(name, _StepUse(digest))
-            idle = not use.in_flight and not use.decided
-            # Equal writes of a batch are likely to come from a loop over its items.
-            may_repeat = not (update or batch or "strict" in query)
-            if not ((idle and not use.unknown) or (use.digest == digest and (idle or may_repeat))):
+            # An equal write after a success may come from a loop that intends both.
+            unused_or_failed = not use.in_flight and not use.decided
+            if not (unused_or_failed and (use.digest == digest or not use.unknown)):
                 error = _reuse_error(name, batch)
                 self.error = self.error or error
                 raise error
-            first_repetition = not idle and not use.repeated
-            use.repeated |= first_repetition
             use.digest = digest
             use.in_flight += 1
             self.possible_outcomes += 1
         decided, unknown, rejected = False, True, False
         try:
-            yield self._report_repetition(query, request) if first_repetition else request
+            yield
             decided = True
         except Error as e:
             unknown = e.effect != "none"
             decided = not unknown and (is_missing(e) or (e.status == 412 and not update))
             rejected = needs_split(e) or isinstance(e, AlreadyFinishedError)
             if isinstance(e, StepReusedError):
-                e._permanent = "strict" in query
+                e._permanent = True
                 self.error = self.error or e
-            self.check_keys(query, e._body)
             raise
         finally:
             with self._lock:
@@ -113,37 +106,6 @@ class StepUses:
                 use.decided |= decided
                 use.unknown |= unknown
                 self.possible_outcomes -= rejected
-
-    def _report_repetition(self, query: dict[str, str], request: Request) -> Request:
-        """Log a warning about an equal write, and return a request that the server counts in its metric."""
-        logger.warning(
-            "an attempt has repeated the step %r of %s with an equal write, which is applied only once; "
-            "if that is not intended, give each write its own name and use strict_steps",
-            query["step"],
-            self._work(query),
-        )
-        return dataclasses.replace(request, optional={**request.optional, "repeated": "true"})
-
-    def _work(self, query: dict[str, str]) -> str:
-        """Describe the job, item or batch of a step."""
-        if "first_offset" in query:
-            return f"offsets {query['first_offset']} to {query['last_offset']}"
-        return f"job {self._job}"
-
-    def check_keys(self, query: dict[str, str], body: object) -> None:
-        """Log a warning if the body of a response has the outcome of a write with other keys."""
-        if isinstance(body, dict) and body.get("other_keys"):
-            logger.warning(
-                "the retry of the step %r of %s has other keys than its first write, and was not applied; "
-                "if that is not intended, name steps by a stable id and use strict_steps",
-                query["step"],
-                self._work(query),
-            )
-
-
-def strict_query(strict: bool) -> dict[str, str]:
-    """Return the parameters with which a step applies the option strict_steps."""
-    return {"strict": "true"} if strict else {}
 
 
 def _is_update(request: Request) -> bool:
@@ -174,8 +136,7 @@ class StepTransport(Transport):
     async def send(self, request: Request) -> Response:
         if request.method == "GET":
             return await super().send(request)
-        with self._uses.use(self._query, self.cluster.servers[0].url, request) as write:
-            query = {**write.query, **self._query}
-            response = await super().send(dataclasses.replace(write, query=query, delivery=Delivery.REPEATABLE))
-        self._uses.check_keys(self._query, response.value)
-        return response
+        with self._uses.use(self._query, self.cluster.servers[0].url, request):
+            # Without strict, a server of v0.14 accepts a retry with other keys.
+            query = {**request.query, **self._query, "strict": "true"}
+            return await super().send(dataclasses.replace(request, query=query, delivery=Delivery.REPEATABLE))
