@@ -27,7 +27,7 @@ func startHTTPNode(t *testing.T, args ...string) string {
 	ctx, stop := context.WithCancel(t.Context())
 	log, w := io.Pipe()
 	root := rootCommand()
-	root.SetArgs(append([]string{"node", "--http=127.0.0.1:0", "--members=1"}, args...))
+	root.SetArgs(append([]string{"node", "--http=127.0.0.1:0"}, args...))
 	root.SetOut(io.Discard)
 	root.SetErr(w)
 	done := make(chan error, 1)
@@ -161,7 +161,7 @@ func TestEmptyToken(t *testing.T) {
 func TestStatusNeedsToken(t *testing.T) {
 	t.Parallel()
 	keys, issue := newTokenKey(t)
-	url := startHTTPNode(t, t.Name(), httpTestSecret, keys, "--queue=resets", "--max-attempts=1", "--token-file", tempFile(t, httpTestToken))
+	url := startHTTPNode(t, t.Name(), httpTestSecret, keys, "--in-memory", "--members=1", "--queue=resets", "--max-attempts=1", "--token-file", tempFile(t, httpTestToken))
 	reader := httpCall{token: issue("read:*")}
 	reader.await(t, `"max_attempts":1`, url+"api/queues/resets/jobs/policy")
 	httpCall{method: "PUT", token: httpTestToken, body: `"value-4711"`}.want(t, 200, "", url+"api/queues/resets?key=key-4711")
@@ -229,7 +229,7 @@ func TestRevokedTokenWithoutStorageNodes(t *testing.T) {
 	var running string
 	parent := t // The server outlives the subtest and its storage node.
 	t.Run("with a storage node", func(t *testing.T) {
-		valid.await(t, "", startHTTPNode(t, network, keys)+"api/about") // No token has been revoked yet.
+		valid.await(t, "", startHTTPNode(t, network, keys, "--in-memory", "--members=1")+"api/about") // No token has been revoked yet.
 		if _, err := run(t, "token", "revoke", network, tempFile(t, "# worker\n"+revoked.token)); err != nil {
 			t.Fatal(err)
 		}
@@ -248,4 +248,20 @@ func TestRevokedTokenWithoutStorageNodes(t *testing.T) {
 	httpCall{}.want(t, 503, "--revoked-tokens", required+"ready")
 	valid.await(t, "", withFile+"api/about")
 	valid.await(t, "", optedOut+"api/about")
+}
+
+// A node without --data and --in-memory keeps no collection, but serves those of other nodes.
+func TestNodeWithoutData(t *testing.T) {
+	t.Parallel()
+	wantRefusal(t, []string{"node", "--map=stock"}, "--data", "--in-memory")
+	gateway := startHTTPNode(t, t.Name())
+	create := httpCall{method: http.MethodPut, body: "{}"}
+	if status, body := create.do(t, gateway+"api/collections/map/stock"); status < 400 || !strings.Contains(body, "--in-memory") {
+		t.Errorf("a creation without a storage node got %d %s", status, body)
+	}
+	httpCall{}.await(t, "", gateway+"ready")
+
+	storage := startHTTPNode(t, t.Name(), "--in-memory", "--members=1", "--map=stock")
+	httpCall{method: http.MethodPut, body: "12"}.await(t, "", storage+"api/maps/stock?key=apples")
+	httpCall{}.await(t, "12", gateway+"api/maps/stock?key=apples")
 }

@@ -252,7 +252,7 @@ func TestCommandsWithTicket(t *testing.T) {
 	daemonID, identity := f.identity("keeper")
 	daemon := rootCommand()
 	// A client uses any member that accepts its ticket, so every member needs the revocations.
-	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--queue", "jobs"}, identity,
+	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--in-memory", "--queue", "jobs"}, identity,
 		[]string{"--require-ticket", requireArgs[1] + ",revoked=" + f.path("revoked.txt")}))
 	daemon.SetOut(io.Discard)
 	daemon.SetErr(io.Discard)

@@ -40,6 +40,9 @@ func nodeCommand() *cobra.Command {
 		Long: `Runs a node until it receives SIGTERM or Ctrl-C, and prints how to join its network. Programs that
 start later can use the node as a bootstrap peer, even if all other nodes have stopped.
 
+A node replicates collections only with --data, or with --in-memory if their loss is acceptable.
+Without either flag, it can still be a bootstrap peer, a relay or an HTTP gateway.
+
 With --map, --queue and the other collection flags, the node replicates collections of any type.
 Three such nodes form a replicated store for shell scripts and programs in any language:
 
@@ -124,6 +127,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			if cmd.Flags().Changed("max-attempts") {
 				cfg.MaxAttempts = &maxAttempts
 			}
+			if err := checkStorage(cmd, &cfg); err != nil {
+				return err
+			}
 			if err := checkDataDir(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
@@ -151,7 +157,8 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.Var(&collectionFlag{&cfg.Collections, "keyedlock"}, "keyedlock", "`name` of a keyed lock to replicate; may be repeated")
 	flags.Var(&collectionFlag{&cfg.Collections, "log"}, "event-log", "`name` of a log to replicate; may be repeated")
 	retention.add(cmd, "each --event-log")
-	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
+	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store")
+	flags.BoolVar(&cfg.InMemory, "in-memory", false, "replicate collections without --data; they are lost when their last node exits")
 	flags.StringVar(&reserve, "disk-reserve", "", "free `size` of the disk below which writes that add data are rejected, such as 2GiB; the default is 256MiB, or less on a small disk, and 0 disables it")
 	flags.IntVar(&members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present (default $"+mosaik.MembersEnv+")")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection except logs, such as 512MiB; it is stored in the collection, and 0 removes it")
@@ -191,6 +198,19 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 		cfg.Web = append(cfg.Web, f.staticTokenOption(log, tokens))
 	}
 	return err
+}
+
+// checkStorage rejects flags that ask for replicas, unless the node has been told where to keep them.
+func checkStorage(cmd *cobra.Command, cfg *daemon.Config) error {
+	wantsReplicas := len(cfg.Collections) > 0 || cmd.Flags().Changed("members") || cfg.Quota != nil
+	switch {
+	case cfg.InMemory && cfg.Data != "":
+		return errors.New("--in-memory and --data are mutually exclusive")
+	case wantsReplicas && !cfg.Replicates():
+		return errors.New("to replicate collections, pass --data DIR, or --in-memory if they may be lost when their last node exits")
+	default:
+		return nil
+	}
 }
 
 // checkDataDir rejects a data directory that is itself a store. That happens when a backup was restored into the data

@@ -30,7 +30,7 @@ func TestGetFromLargeMap(t *testing.T) {
 		maxTime   = 500 * time.Millisecond
 	)
 	network := t.Name() + t.TempDir()
-	proctest.Start(t, exec.Command("mosaik", "node", network, "--map", "large", "--log", "warn"))
+	proctest.Start(t, exec.Command("mosaik", "node", network, "--in-memory", "--map", "large", "--log", "warn"))
 	var lines bytes.Buffer
 	for i := range entries {
 		fmt.Fprintf(&lines, `{"key":"k%d","value":"%s"}`+"\n", i, strings.Repeat("x", valueSize))

@@ -86,7 +86,7 @@ func TestDoctor(t *testing.T) {
 		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "guess"},
 			[]string{"ok       peer THERE", "another network secret", "-> Set the same MOSAIK_SECRET"}},
 		"members do not discover each other": {func(_ *testing.T, local, _ *host) {
-			local.start("node", "apart", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
+			local.start("node", "apart", "--in-memory", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
 		}, "", []string{"apart", "--reach", "lan"},
 			[]string{"warning  finding peers by lan: no node on another host responds", "MOSAIK_SECRET", "UDP port 5353", "multicast",
 				"problem  group map stock", "expected members", "-> Start the missing members"}},

@@ -14,7 +14,7 @@ func TestNoPacketLeavesHostByDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.start("node", "quiet", "--map", "m")
+	h.start("node", "quiet", "--in-memory", "--map", "m")
 	for _, args := range [][]string{
 		{"demo", "--plain", "--nodes", "3", "--load", "200ms"},
 		{"map", "put", "quiet", "m", "k", "v"},

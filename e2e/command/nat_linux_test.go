@@ -23,7 +23,7 @@ func TestStatusOfNodesBehindNAT(t *testing.T) {
 		}
 	}
 	for _, h := range all {
-		h.start("node", "wan", "--map", "stock", "--members", "3", "--reach", "internet", "--peer", h.net.Addr(0), "--log", "error")
+		h.start("node", "wan", "--in-memory", "--map", "stock", "--members", "3", "--reach", "internet", "--peer", h.net.Addr(0), "--log", "error")
 	}
 	var out string
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {

@@ -18,7 +18,7 @@ func TestLANNeedsSecret(t *testing.T) {
 			t.Errorf("%s mosaik %s: got %v, want an error with %q:\n%s", setting, strings.Join(args, " "), err, want, out)
 		}
 	}
-	node := []string{"node", "shop", "--reach", "lan", "--members", "1", "--map", "stock", "--log", "error"}
+	node := []string{"node", "shop", "--in-memory", "--reach", "lan", "--members", "1", "--map", "stock", "--log", "error"}
 	put := []string{"map", "put", "shop", "stock", "apples", "0", "--peer", server.net.Addr(0), "--wait", "2s"}
 	fails(server, "MOSAIK_OPEN=off", "needs a secret", node...)
 	fails(server, "MOSAIK_SECRET=", "is set but empty", node...)

@@ -254,7 +254,7 @@ func TestSuspendedProcess(t *testing.T) {
 	tier.Need(t, tier.Long, "it suspends a process for six minutes")
 	t.Parallel()
 	s := newShop(t, buildCommand(t))
-	s.start(0, "")
+	s.start(0, "--in-memory")
 	s.sell(0, first)
 	s.nodes[0].Signal(syscall.SIGSTOP)
 	select {
@@ -263,7 +263,7 @@ func TestSuspendedProcess(t *testing.T) {
 	case <-time.After(6 * time.Minute):
 	}
 
-	s.start(1, "")
+	s.start(1, "--in-memory")
 	time.Sleep(20 * time.Second) // several times BootstrapDelay
 	s.wantRejected(1, fmt.Sprint("process ", s.nodes[0].Pid()))
 	s.nodes[0].Signal(syscall.SIGCONT)

@@ -107,7 +107,7 @@ func TestNodeTimerSlack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for inherited, want := range map[string]string{"50000": "1000000", "1": "1"} {
-		cmd := exec.Command("sh", "-c", "echo "+inherited+" >/proc/$$/timerslack_ns && exec ./mosaik --members 1 node slack --http 127.0.0.1:0")
+		cmd := exec.Command("sh", "-c", "echo "+inherited+" >/proc/$$/timerslack_ns && exec ./mosaik --members 1 node slack --in-memory --http 127.0.0.1:0")
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "MOSAIK_REACH=host", "MOSAIK_REGISTRY="+filepath.Join(dir, inherited))
 		p := proctest.Start(t, cmd, proctest.MergeStderr())
 		p.Expect("http://")

@@ -30,7 +30,7 @@ const (
 )
 
 // ErrNoStorageNodes reports that the network has no node that could keep the shared state.
-var ErrNoStorageNodes = errors.New(`the network has no "mosaik node" process`)
+var ErrNoStorageNodes = errors.New(`the network has no "mosaik node" process with --data or --in-memory`)
 
 // advertisers returns the peers that have a group open.
 func (s *Store) advertisers(group id.ID) (peers []id.PeerID) {

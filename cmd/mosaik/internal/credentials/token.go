@@ -32,7 +32,7 @@ func TokenCommand() *cobra.Command {
 private key issues tokens, and the servers need only the public key:
 
   mosaik token keygen api.key
-  mosaik node shop --http :7070 --token-keys api.key.pub --token-audience shop
+  mosaik node shop --data shop-data --http :7070 --token-keys api.key.pub --token-audience shop
   mosaik token issue api.key --audience shop --scope consume:queue/jobs >worker.token
   mosaik token revoke shop worker.token
 

@@ -24,7 +24,7 @@ func TestRunWithFullPipes(t *testing.T) {
 		outReader.Read(make([]byte, 1))
 		cancel()
 	}()
-	cfg := Config{Network: t.TempDir(), HTTP: httpserver.Config{Address: "127.0.0.1:0"}, Out: out, Log: slog.New(slog.NewTextHandler(log, nil))}
+	cfg := Config{Network: t.TempDir(), InMemory: true, HTTP: httpserver.Config{Address: "127.0.0.1:0"}, Out: out, Log: slog.New(slog.NewTextHandler(log, nil))}
 	var err error
 	if !chans.WaitFor(30*time.Second, chans.Go(func() { err = Run(ctx, cfg) })) {
 		t.Fatal("the node did not stop")

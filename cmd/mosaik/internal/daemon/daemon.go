@@ -46,8 +46,10 @@ type Config struct {
 	Retention []collections.Option
 	// MaxAttempts is stored in the policy of each queue in Collections. Nil leaves the policies unchanged.
 	MaxAttempts *int
-	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
+	// Data is the directory for the node's key and store.
 	Data string
+	// InMemory lets a node without Data replicate collections.
+	InMemory bool
 	// Reserve is the free space in bytes that the store keeps; see [pebble.WithReserve]. Nil selects the default.
 	Reserve *int64
 	// MemoryLimit is the limit in bytes for which the store sizes its buffers; see [pebble.WithMemoryLimit].
@@ -67,6 +69,9 @@ type Config struct {
 	// Log is the logger of the node and its store. It must not be nil.
 	Log *slog.Logger
 }
+
+// Replicates reports whether the node replicates collections. Otherwise Collections must be empty.
+func (cfg *Config) Replicates() bool { return cfg.Data != "" || cfg.InMemory }
 
 // Collection describes a collection that the node replicates.
 type Collection struct {
@@ -91,7 +96,7 @@ type daemon struct {
 	net        *mosaik.Network
 	nodeConfig *node.Config      // the configuration that net was opened with
 	replicas   []replica         // the collections in cfg.Collections
-	keeper     *metastore.Keeper // replicates the run-time collections
+	keeper     *metastore.Keeper // replicates the run-time collections; nil unless cfg.Replicates
 	metrics    *prometheus.Registry
 }
 
@@ -154,8 +159,10 @@ func run(ctx context.Context, cfg Config) (err error) {
 	if err := d.checkHTTPAccess(); err != nil {
 		return err
 	}
-	if err := d.open(); err != nil {
-		return err
+	if cfg.Replicates() {
+		if err := d.open(); err != nil {
+			return err
+		}
 	}
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
@@ -168,7 +175,9 @@ func run(ctx context.Context, cfg Config) (err error) {
 		}
 		wg.Go(func() { stop(d.serveHTTP(runCtx, server)) })
 	}
-	wg.Go(func() { stop(d.keeper.Run(runCtx)) })
+	if cfg.Replicates() {
+		wg.Go(func() { stop(d.keeper.Run(runCtx)) })
+	}
 	for _, r := range d.replicas {
 		if q, ok := r.Handle.(jobQueue); ok && cfg.MaxAttempts != nil {
 			wg.Go(func() { d.storeMaxAttempts(runCtx, r, q) })

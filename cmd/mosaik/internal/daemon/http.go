@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"net/http"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -27,7 +28,8 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 	if d.cfg.NoAPI {
 		opts = append(opts, web.StatusOnly())
 	}
-	routes := httpserver.Routes{API: web.Handler(d.net, opts...), Metrics: d.metrics, Ready: d.checkReady}
+	api := web.Handler(d.net, opts...)
+	routes := httpserver.Routes{API: api, Metrics: d.metrics, Ready: func(ctx context.Context) error { return d.checkReady(ctx, api) }}
 	if !d.cfg.NoAPI {
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
@@ -36,8 +38,14 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 }
 
 // checkReady returns the reason why a rolling update or a load balancer should wait for this node, or nil if the node
-// is ready. Only the collections that the node replicates count.
-func (d *daemon) checkReady(context.Context) error {
+// is ready. For a node that replicates collections, only those count.
+func (d *daemon) checkReady(ctx context.Context, api http.Handler) error {
+	if !d.cfg.Replicates() {
+		if d.cfg.NoAPI {
+			return nil
+		}
+		return web.Ready(ctx, api)
+	}
 	flagged := make([]jsoncollection.Handle, len(d.replicas))
 	for i, r := range d.replicas {
 		flagged[i] = r.Handle
