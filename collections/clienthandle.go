@@ -56,10 +56,10 @@ func connect(net *mosaik.Network, k engine.Kind, name string, pair, priorityPair
 	if err != nil {
 		return nil, nil, err
 	}
-	cl, err := client.Open(net, k, &o.Config, pair, priorityPair)
-	if err == nil {
-		o.warnIgnored(cl.NewLogger(), k, roleClient)
+	if err := o.checkScopes(k, roleClient); err != nil {
+		return nil, nil, err
 	}
+	cl, err := client.Open(net, k, &o.Config, pair, priorityPair)
 	return cl, &o.Config, err
 }
 

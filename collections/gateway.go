@@ -22,7 +22,7 @@ import (
 // This file implements the functions of package clientopt that the HTTP server needs.
 
 // SetPassive implements clientopt.Passive.
-func (o *options) SetPassive() { o.Passive, o.shared = true, true }
+func (o *options) SetPassive() { o.Passive = true }
 
 // SetGateway implements clientopt.Gateway.
 func (o *options) SetGateway() { o.Gateway = true }

@@ -63,10 +63,10 @@ func openReplica(net *mosaik.Network, k engine.Kind, name string, reader bool, p
 	if err != nil {
 		return nil, nil, err
 	}
-	m, err := member.Open(net, k, &o.Config, reader, pair, priorityPair)
-	if err == nil {
-		o.warnIgnored(m.Base().NewLogger(), k, replicaRole(reader))
+	if err := o.checkScopes(k, replicaRole(reader)); err != nil {
+		return nil, nil, err
 	}
+	m, err := member.Open(net, k, &o.Config, reader, pair, priorityPair)
 	return m, &o.Config, err
 }
 

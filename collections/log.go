@@ -181,15 +181,17 @@ func (l *logHandle) Info(ctx context.Context) (LogInfo, error) {
 //
 //go:noinline
 func (l *logHandle) SetRetention(ctx context.Context, limits ...Option) error {
-	name, logger := l.store.Describe()
+	name, _ := l.store.Describe()
 	o, err := parseOptions(name, limits)
+	if err == nil {
+		err = o.checkOnlyRetention()
+	}
 	if err == nil && o.Retention == (engine.RetentionOptions{}) {
 		err = errors.New("SetRetention needs KeepBytes or KeepFor, or KeepUnread or DiscardUnread")
 	}
 	if err != nil {
 		return fault.NotApplied(err)
 	}
-	o.warnUnlessRetention(logger)
 	return l.store.SetRetention(ctx, o.Retention)
 }
 

@@ -31,7 +31,7 @@ var (
 	ErrTypeMismatch = fault.ErrTypeMismatch
 )
 
-// Option configures a handle. A handle logs a warning for an option that does not apply to its kind, such as [Quota] for
+// Option configures a handle. Opening fails for an option that does not apply to the handle's kind, such as [Quota] for
 // a log, or to its role, such as Quota for a client. The options of a definition, such as [DefineMap], are shared by all
 // roles, so they are checked only against the kind.
 type Option func(*options) error
@@ -161,7 +161,7 @@ func Observer() Option { return scopeObserver.of(WithGroup(groups.WithPreference
 
 // Voter lets a [JSON] handle vote and bootstrap the collection, as handles with Go types do by default. Use it for a
 // process that stores collections for other programs without knowing their types. Such a handle declares no types; the
-// first writer with Go types does. Readers and clients ignore the option.
+// first writer with Go types does. The option does not apply to readers and clients.
 func Voter() Option {
 	return scopeVoter.of(func(o *options) error {
 		o.Votes = true
@@ -171,7 +171,7 @@ func Voter() Option {
 
 // WithEarlyCommit lets a write on one of two or three voters return after one round trip instead of two, and lets the watches of
 // that voter report other writes sooner. Pass it to all replica handles. Clients and their workers benefit through their member,
-// and ignore the option. It is not stored, so a rolling restart can add or remove it.
+// so the option does not apply to them. It is not stored, so a rolling restart can add or remove it.
 //
 // A write is still stored on a quorum before it returns, but a local or stale read on the leader can then miss it, as on any other
 // replica. Strong reads stay linearizable, and wait for the writes in flight. See [groups.WithEarlyCommit].
@@ -199,7 +199,7 @@ func WithGroup(opts ...groups.Option) Option {
 }
 
 // Bounded limits a [PriorityQueue] or a [Vec] to n entries. The first writer's limit applies, and Status reports if
-// this handle requested a different limit. Other collections ignore the option.
+// this handle requested a different limit.
 //
 // A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
 // [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs do not count toward the limit; see
@@ -273,7 +273,7 @@ var ErrQuotaExceeded = fault.ErrQuotaExceeded
 //
 // The quota is stored in the collection and applies to all writers, including writers without the option. The writer
 // that most recently opened the collection with the option sets the quota and logs the change, so a node that restarts
-// with an old value restores that value. Quota(0) removes the limit. Readers, clients, locks and logs ignore the option.
+// with an old value restores that value. Quota(0) removes the limit. The option does not apply to readers, clients, locks and logs.
 //
 // Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
 // first quota is stored once every member is reachable. Until then it applies only to this handle,

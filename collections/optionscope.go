@@ -2,7 +2,6 @@ package collections
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -67,17 +66,22 @@ func sharedByRoles(o *options) error {
 	return nil
 }
 
-// warnIgnored logs one warning for each given option that a handle does not apply. Shared options may be meant for
-// another role, but never for another kind.
-func (o *options) warnIgnored(logger *slog.Logger, k engine.Kind, r role) {
+// checkScopes returns an error for a given option that a handle does not apply. Shared options may be meant for another role, but
+// never for another kind. A gateway has the same options for all of its clients.
+func (o *options) checkScopes(k engine.Kind, r role) error {
+	if o.Passive {
+		return nil
+	}
 	for _, s := range o.scopes {
 		switch {
 		case s.kinds != nil && !slices.Contains(s.kinds, k):
-			s.warn(logger, "a "+k.Name)
+			return fmt.Errorf("collections: %s %q: the option %s does not apply to a %[1]s; remove it", k.Name, o.Name, s.name)
 		case slices.Contains(s.ignoredBy, r) && !o.shared:
-			s.warn(logger, "a "+string(r))
+			return fmt.Errorf("collections: %s %q: the option %s does not apply to a %s; remove it, or share the options in a definition such as DefineMap",
+				k.Name, o.Name, s.name, r)
 		}
 	}
+	return nil
 }
 
 // isRetention reports whether the option sets the retention of a log.
@@ -85,15 +89,12 @@ func (s *optionScope) isRetention() bool {
 	return slices.Contains([]*optionScope{scopeKeepBytes, scopeKeepFor, scopeKeepUnread, scopeDiscardUnread, scopeInitialRetention}, s)
 }
 
-// warnUnlessRetention logs one warning for each given option that SetRetention does not apply.
-func (o *options) warnUnlessRetention(logger *slog.Logger) {
+// checkOnlyRetention returns an error for a given option that SetRetention does not apply.
+func (o *options) checkOnlyRetention() error {
 	for _, s := range o.scopes {
 		if !s.isRetention() {
-			s.warn(logger, "SetRetention")
+			return fmt.Errorf("the option %s does not apply to SetRetention", s.name)
 		}
 	}
-}
-
-func (s *optionScope) warn(logger *slog.Logger, target string) {
-	logger.Warn(fmt.Sprintf("the option %s does not apply to %s and is ignored", s.name, target))
+	return nil
 }

@@ -1,11 +1,9 @@
 package collections
 
 import (
-	"bytes"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -17,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// Every option states which kinds and roles warn about it.
+// Every option states which kinds and roles reject it.
 func TestOptionScopes(t *testing.T) {
 	t.Parallel()
 	const all = "map set vec cell once queue log lock keyedlock"
@@ -38,6 +36,7 @@ func TestOptionScopes(t *testing.T) {
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
 		"RequireTicket":      {RequireTicket(nil), all, ""},
 		"ShareValues":        {ShareValues(), "map cell once", "client"},
+		"StrictSteps":        {StrictSteps(), all, ""},
 		"Voter":              {Voter(), all, "reader client"},
 		"WithChangedSecret":  {WithChangedSecret("a", "b"), all, ""},
 		"WithChangingSecret": {WithChangingSecret("a", "b"), all, ""},
@@ -64,10 +63,8 @@ func TestOptionScopes(t *testing.T) {
 					} else if strings.Contains(c.ignoredBy, string(r)) && !o.shared {
 						want = name + " does not apply to a " + string(r)
 					}
-					var log bytes.Buffer
-					o.warnIgnored(slog.New(slog.NewTextHandler(&log, nil)), k, r)
-					if got := log.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
-						t.Errorf("%s for the %s of a %s (shared: %v): got %q, want %q", name, r, k.Name, o.shared, got, want)
+					if got := o.checkScopes(k, r); (got == nil) != (want == "") || got != nil && !strings.Contains(got.Error(), want) {
+						t.Errorf("%s for the %s of a %s (shared: %v): got %v, want %q", name, r, k.Name, o.shared, got, want)
 					}
 				}
 			}
