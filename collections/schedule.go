@@ -48,7 +48,7 @@ func Every(interval time.Duration) Schedule { return schedule.Interval(interval)
 // the first occurrence only.
 //
 // All processes must use the same time zone and rules, because they would otherwise enqueue the ticks of each zone.
-// [PriorityQueue.RunPeriodic] therefore logs a warning if the location is [time.Local].
+// [PriorityQueue.RunPeriodic] therefore fails if the location is [time.Local].
 func Cron(expression string, location *time.Location) (Schedule, error) {
 	return schedule.ParseCron(expression, location)
 }

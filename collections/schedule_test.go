@@ -3,7 +3,6 @@ package collections_test
 import (
 	"archive/zip"
 	"context"
-	"log/slog"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -159,20 +157,18 @@ func TestCronWithRareTicks(t *testing.T) {
 	}
 }
 
-// The host's time zone is accepted, with a warning.
-func TestCronInLocalTimeWarns(t *testing.T) {
+func TestCronInLocalTimeFails(t *testing.T) {
 	t.Parallel()
 	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
-		var log syncBuffer
-		q := openJobs(t, net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))))
+		q := openJobs(t, net.Add())
 		for _, location := range []*time.Location{time.UTC, time.Local} {
 			schedule, err := collections.Cron("@daily", location)
 			checkNoError(t, err)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			checkNoError(t, q.RunPeriodic(ctx, collections.Periodic{Name: "report", Schedule: schedule}, func(time.Time) intSpec { return intSpec{} }))
+			err = q.RunPeriodic(ctx, collections.Periodic{Name: "report", Schedule: schedule}, func(time.Time) intSpec { return intSpec{} })
 			cancel()
-			if warned := strings.Contains(log.String(), "time.Local"); warned != (location == time.Local) {
-				t.Errorf("in %v, the log is %s", location, log.String())
+			if rejected := err != nil && strings.Contains(err.Error(), "time.Local"); rejected != (location == time.Local) {
+				t.Errorf("in %v, got %v", location, err)
 			}
 		}
 	})

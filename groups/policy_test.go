@@ -128,3 +128,14 @@ func TestSecondJoinWithOtherSettings(t *testing.T) {
 		equal(t, "with all of them", log.count("Consensus.ElectionTimeout 4s, ExpectMembers(1), WithPreference"), 1)
 	})
 }
+
+func TestSecondJoinOnDiskFails(t *testing.T) {
+	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
+		key := groups.RandomKey()
+		join(t, net.Node(0), key)
+		_, err := groups.Join(net.Node(0), key, NEWMACHINE, groups.WithStorage(DISK))
+		if err == nil || !strings.Contains(err.Error(), "already joined on this node in memory") {
+			t.Errorf("got %v", err)
+		}
+	})
+}

@@ -167,9 +167,6 @@ func (c *Claimer) RunPeriodic(ctx context.Context, p schedule.Periodic, build fu
 	if c.Collection.TxnOf(ctx) != nil {
 		return c.Collection.Reject(errWorkersInTxn)
 	}
-	if schedule.DependsOnHost(p.Schedule) {
-		c.Logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
-	}
 	s := &scheduler{Periodic: p, claimer: c, build: build}
 	for err == nil && ctx.Err() == nil {
 		var wait time.Duration

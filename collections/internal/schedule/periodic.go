@@ -36,6 +36,8 @@ func (p Periodic) Resolve() (Periodic, error) {
 		err = fmt.Errorf("Periodic.Name must have 1 to %d bytes", maxScheduleName)
 	case p.Schedule == nil:
 		err = errors.New("Periodic.Schedule is nil")
+	case dependsOnHost(p.Schedule):
+		err = errors.New("the schedule uses time.Local, so processes in different time zones would enqueue different ticks; pass time.UTC or a named location to Cron")
 	case isInterval && time.Duration(interval) < minInterval:
 		err = fmt.Errorf("the interval %v is shorter than %v", time.Duration(interval), minInterval)
 	case p.CatchUp < 0 || p.CatchUp > MaxCatchUp:

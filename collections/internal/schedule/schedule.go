@@ -125,8 +125,8 @@ func (s *cronSchedule) periodEnd(t time.Time) time.Time {
 	return end
 }
 
-// DependsOnHost reports whether the ticks of a schedule depend on the host's time zone.
-func DependsOnHost(s Schedule) bool {
+// dependsOnHost reports whether the ticks of a schedule depend on the host's time zone.
+func dependsOnHost(s Schedule) bool {
 	c, ok := s.(*cronSchedule)
 	return ok && c.location == time.Local
 }
