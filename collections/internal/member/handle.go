@@ -126,6 +126,9 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 	}
 	cmd := replica.Command{Do: ops, V3: true, Managed: c.Kind.Prioritized}
 	cmd.Identity = &replica.Identity{Mode: replica.BySource, ID: replica.ConfigurationSource, Sequence: s.Revision}
+	if s.Deleted {
+		cmd.Identity.Digest = replica.DeletionDigest
+	}
 	res, err := c.propose(ctx, &proposal{kind: memberWrite, command: cmd})
 	if err != nil {
 		return err

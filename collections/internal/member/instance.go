@@ -60,6 +60,8 @@ type instance struct {
 	peakBytes atomic.Int64
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
 	restorePoint atomic.Pointer[remote.RestorePoint]
+	// deleted is the replica.Replica.Deleted of the local replica.
+	deleted atomic.Bool
 	// format is the replica.Format of the local replica. convertSem serializes the conversions of all handles.
 	format     atomic.Uint32
 	convertSem chan struct{}

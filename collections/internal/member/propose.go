@@ -61,6 +61,9 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 		res, err = c.sendProposal(ctx, p)
 	}
 	c.recordLockRejection(p.batch, res.Values)
+	if err == nil {
+		return res, c.confirmNotDeleted(ctx, p)
+	}
 	if !fault.IsFull(err) {
 		return res, err
 	}
@@ -123,11 +126,14 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	return res, err
 }
 
-// admit converts the collection if necessary, and checks a proposal against the versions of the value type and the quota. The
-// caller must release the reserved bytes.
+// admit converts the collection if necessary, and checks a proposal against a deletion, the versions of the value type and the
+// quota. The caller must release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
 	if err := c.convertFor(ctx, p); err != nil {
 		return 0, err
+	}
+	if err := c.checkDeleted(ctx, p); err != nil {
+		return 0, fault.AsNotApplied(err)
 	}
 	switch p.kind {
 	case control, controlBatch, receivedPush:

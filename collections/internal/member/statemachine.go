@@ -100,6 +100,9 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)
 	m.effects.add(at.Version, c.Effect(&res, m.kind.IsLock()))
+	if c.Identity != nil && c.Identity.ID == replica.ConfigurationSource {
+		m.instance.deleted.Store(m.data.Deleted())
+	}
 	if m.grace != nil {
 		m.trackGrace(c)
 	}
@@ -196,6 +199,7 @@ func (m *stateMachine) Restore(r io.Reader) error {
 		return err
 	}
 	m.noteSnapshot()
+	m.instance.deleted.Store(m.data.Deleted())
 	m.publish()
 	return nil
 }

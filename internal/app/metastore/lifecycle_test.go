@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
@@ -145,8 +147,16 @@ func TestProgramKeepsDeletedCollectionOpen(t *testing.T) {
 		if _, deleted := c.stores[2].Lookup(prices); m.Strong(c.ctx) != nil || m.Len() > 0 || !deleted {
 			t.Errorf("the program sees %d entries after the deletion; hidden: %v", m.Len(), deleted)
 		}
-		must(m.Put(c.ctx, "between", 1))(t)
+		client := must(collections.NewMapClient[string, int](c.addProgram(), "prices"))(t)
+		_, replicaErr := m.Put(c.ctx, "between", 1)
+		_, clientErr := client.Put(c.ctx, "between", 1)
+		for _, err := range []error{replicaErr, clientErr} {
+			if !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), "has been deleted") {
+				t.Errorf("a write to the deleted collection: %v", err)
+			}
+		}
 		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+		must(client.Put(c.ctx, "new", 0))(t)
 		must(m.Put(first, "new", 1))(t) // the sequence numbers start again
 		// A node that was frozen during the deletion clears the collection only now.
 		if err := collectionadmin.Configure(c.ctx, m, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {

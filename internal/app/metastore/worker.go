@@ -273,7 +273,8 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
 	restored := r.Epoch == r.Revision && isRestored(new(w.replica.Status().Group)) // an operator has put a backup into the stores since the deletion
-	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated && !restored
+	settings.Deleted = r.State == stateDeleting
+	settings.Reset = settings.Deleted || r.State == stateCreating && r.Recreated && !restored
 	if settings.Reset {
 		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))
 	}

@@ -23,6 +23,8 @@ type Settings struct {
 	// Reset first removes all elements, locks, records of deduplication, the policy and statistics of a queue, and the
 	// consumers and retention of a log. The types and the next offset of a log remain.
 	Reset bool
+	// Deleted makes the members reject writes that add data, until a later revision is applied.
+	Deleted bool
 	// Quota and Bound replace the limits, unless they are nil. Zero removes a limit.
 	Quota *int64
 	Bound *int
