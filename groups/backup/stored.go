@@ -25,7 +25,8 @@ func (c *cut) notRunning() map[id.ID]capture.StoredGroup {
 	return stored
 }
 
-// omitStored explains why a group that is not running is omitted. A group that the service no longer uses does not fail the backup.
+// omitStored explains why a group that is not running is omitted. The backup of the other groups stays usable, unless the node is
+// still starting; see checkComplete.
 func (c *cut) omitStored(g capture.StoredGroup) Omitted {
 	o := Omitted{ID: g.ID, Name: names.Clean(g.Name), Reason: "it is in the store, but no program has it open"}
 	switch {
@@ -37,6 +38,18 @@ func (c *cut) omitStored(g capture.StoredGroup) Omitted {
 		o.Reason = "it was restored into the store, but no program has opened it"
 	}
 	return o
+}
+
+// checkComplete returns an error if the backup omits a stored group that is not excluded. The caller has written the backup.
+func (c *cut) checkComplete() error {
+	stored := c.notRunning()
+	for _, o := range c.manifest.Omitted {
+		if g, ok := stored[o.ID]; ok && !c.excludes(g.Group) {
+			return fmt.Errorf("the other groups were saved, but not %s: %s; open the group, exclude it, "+
+				"or stop the node and delete the group with mosaik store delete", o.Label(), o.Reason)
+		}
+	}
+	return nil
 }
 
 // checkStarted returns an error if the backup should wait for a node that may be about to open a stored group. It returns nil if a

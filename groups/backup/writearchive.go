@@ -19,6 +19,9 @@ import (
 // If a group is offline or its state machine is not a Snapshotter, Write fails before it writes anything; see
 // [Exclude]. A [Reader] rejects incomplete output. Check [Manifest.Warnings] after a success.
 //
+// If the node's store has a group that is not joined, not excluded and not replaced by a successor, Write writes a valid
+// archive of the other groups, and returns their manifest together with an error.
+//
 // Before and after the manifest, which ends the archive, Write syncs w if it is a regular file, and flushes w if it has
 // the method Flush() error. Only then do the members record the time of the backup.
 func Write(ctx context.Context, net *mosaik.Network, w io.Writer, opts ...Option) (*Manifest, error) {
@@ -33,6 +36,9 @@ func Write(ctx context.Context, net *mosaik.Network, w io.Writer, opts ...Option
 	defer c.close()
 	if err := writeArchive(ctx, c, w); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
+	}
+	if err := c.checkComplete(); err != nil { // It is not recorded, because scripts discard an archive after an error.
+		return c.manifest, fmt.Errorf("backup: %w", err)
 	}
 	c.record(ctx)
 	return c.manifest, nil

@@ -39,6 +39,9 @@ var incrementName = regexp.MustCompile(`[0-9a-f]{10}\.[0-9a-f]{10}\.increment(\.
 // If a group cannot be saved, an incremental backup fails and leaves the earlier backup in place. Any other backup
 // saves the remaining groups, and returns their manifest together with an error. Check [Manifest.Warnings] after a
 // success.
+//
+// If the node's store has a group that is not joined, not excluded and not replaced by a successor, every backup saves
+// the other groups, and returns their manifest together with an error.
 func WriteDir(ctx context.Context, net *mosaik.Network, dir string, opts ...Option) (*Manifest, error) {
 	w := &dirWriter{directory: directory(dir)}
 	defer w.unlock()
@@ -72,10 +75,15 @@ func (w *dirWriter) write(ctx context.Context, net *mosaik.Network, o options) (
 	if err := w.acquire(); err != nil {
 		return nil, err
 	}
+	write := w.writeComplete
 	if o.incremental {
-		return w.writeIncremental(ctx, c)
+		write = w.writeIncremental
 	}
-	return w.writeComplete(ctx, c)
+	m, err := write(ctx, c)
+	if err == nil {
+		err = c.checkComplete()
+	}
+	return m, err
 }
 
 func (w *dirWriter) loadOld() (err error) {

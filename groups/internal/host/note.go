@@ -20,6 +20,7 @@ type Note struct {
 	TimeBehind  bool // see [core.Config.TimeWasBehind]
 	Restored    bool // the store holds a backup, and the node has not joined the group since the restore
 	Provisional bool // the member's history may lack seed hosts; see seeds.go
+	Replaced    bool // a successor has taken over the state
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
@@ -30,6 +31,7 @@ const (
 	noteTimeBehind
 	noteRestored
 	noteProvisional
+	noteReplaced
 )
 
 func (n *Note) encode() []byte {
@@ -47,6 +49,9 @@ func (n *Note) encode() []byte {
 	if n.Provisional {
 		b[1] |= noteProvisional
 	}
+	if n.Replaced {
+		b[1] |= noteReplaced
+	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
 
@@ -63,7 +68,7 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	return Note{
 		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
 		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0, Restored: b[1]&noteRestored != 0,
-		Provisional: b[1]&noteProvisional != 0,
+		Provisional: b[1]&noteProvisional != 0, Replaced: b[1]&noteReplaced != 0,
 	}, nil
 }
 
@@ -82,6 +87,7 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 // updateNote stores the group's name and ID if they differ from the stored note.
 func (gs *groupStore) updateNote(was Note) {
 	now := Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID, Online: was.Online && was.ID == gs.g.cfg.ID, TimeBehind: was.TimeBehind, Provisional: was.Provisional}
+	now.Replaced = was.Replaced
 	gs.note.Store(&now)
 	gs.idChanged.Store(gs.storedAs != gs.g.cfg.ID && !now.Online)
 	if now != was {
@@ -112,6 +118,14 @@ func (gs *groupStore) writeNoteAsync(n Note) {
 			gs.g.log.Info("cannot write the group's note to the store", "err", err)
 		}
 	})
+}
+
+// markReplaced records that the group has a successor, so that backups omit it even after the program has stopped naming it.
+func (gs *groupStore) markReplaced() {
+	if n := gs.currentNote(); !n.Replaced {
+		n.Replaced = true
+		gs.writeNoteAsync(n)
+	}
 }
 
 // A rolling restart with a new key, or with a release that derives IDs differently, changes the group ID. Restarted

@@ -238,6 +238,9 @@ func (l *loop) publish(status *core.Status) {
 	if status.Online {
 		l.snapshots.CaughtUp()
 	}
+	if status.Fenced && !before.Fenced {
+		l.store.markReplaced()
+	}
 	if status.Fenced && !before.Fenced && l.svc.hasSuccessor(l.cfg.ID) {
 		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
 	}

@@ -78,7 +78,7 @@ func (s *Service) unusedRestoreNote() string {
 		"as the service that was backed up", humanize.Count(len(unused), "restored group"), names.Label(unused[0].Name, unused[0].ID.Short()))
 }
 
-// listStored returns the groups in the node's stores that none of the running groups uses or has replaced.
+// listStored returns the groups in the node's stores that no running group uses, and that have no successor.
 func (s *Service) listStored(running []*Group, starting bool) (out []capture.StoredGroup, _ error) {
 	used := make(map[id.ID]bool)
 	for _, g := range running {
@@ -95,6 +95,9 @@ func (s *Service) listStored(running []*Group, starting bool) (out []capture.Sto
 			note, err := ReadNote(inv.store, group)
 			if err != nil {
 				return nil, fmt.Errorf("read the note of group %s: %w", group.Short(), err)
+			}
+			if note.Replaced {
+				continue
 			}
 			out = append(out, capture.StoredGroup{
 				Group:    capture.Group{ID: cmp.Or(note.ID, group), Name: note.Name},

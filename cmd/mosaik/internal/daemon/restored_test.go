@@ -215,7 +215,21 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 			t.Errorf("the node is ready with the status %v", d.net.Status())
 		}
 		s.want(d, 503, "GET maps/stock?key=k")
-		warnings := must(backup.Write(ctx, d.net, io.Discard))(t).Warnings()
+		var archive bytes.Buffer
+		m, err := backup.Write(ctx, d.net, &archive)
+		if m == nil || err == nil || !strings.Contains(err.Error(), "map stock") {
+			t.Fatalf("the backup has returned %+v, %v", m, err)
+		}
+		must(0, must(backup.NewReader(&archive))(t).Verify(ctx))(t)
+		for _, opts := range [][]backup.Option{nil, {backup.Incremental()}} {
+			dir := t.TempDir()
+			if _, err := backup.WriteDir(ctx, d.net, dir, opts...); err == nil || !strings.Contains(err.Error(), "map stock") {
+				t.Errorf("the backup to a directory has returned %v", err)
+			}
+			r := must(backup.Open(dir))(t)
+			must(0, errors.Join(r.Verify(ctx), r.Close()))(t)
+		}
+		warnings := m.Warnings()
 		if len(warnings) != 1 || !strings.Contains(warnings[0], "map stock") || !strings.Contains(warnings[0], "no program has opened it") || !noted() {
 			t.Errorf("the backup has the warnings %q; noted: %v", warnings, noted())
 		}
@@ -226,7 +240,7 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 		stock := must(collections.NewMap[string, any](d.net, "stock"))(t)
 		must(0, stock.Strong(ctx))(t)
 		stock.Close()
-		if m := must(backup.Write(ctx, d.net, io.Discard))(t); len(m.Omitted) != 1 || noted() {
+		if m, err := backup.Write(ctx, d.net, io.Discard); err == nil || len(m.Omitted) != 1 || noted() {
 			t.Errorf("after the group was opened and closed, the backup has the warnings %q; noted: %v", m.Warnings(), noted())
 		}
 	})

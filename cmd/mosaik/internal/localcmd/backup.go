@@ -40,6 +40,9 @@ If standard error is a terminal, the command prints its progress there.
 If the backup holds a write, it holds every write to any group that was acknowledged before that
 write began.
 
+If a node has stored a group that no program has open, the command writes the backup of the other
+groups and exits with 1, unless --exclude names the group or a successor has replaced it.
+
 With --incremental, the backup replaces the one in DIR, and copies only the new parts of logs. The
 earlier backup stays intact until the new one is complete. The files are then usable only together.
 Each run verifies the files in DIR, and copies the data of a damaged file again.
