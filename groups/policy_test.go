@@ -133,7 +133,7 @@ func TestSecondJoinOnDiskFails(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		join(t, net.Node(0), key)
-		_, err := groups.Join(net.Node(0), key, NEWMACHINE, groups.WithStorage(DISK))
+		_, err := groups.Join(net.Node(0), key, newCounter, groups.WithStorage(gatedListStore{}))
 		if err == nil || !strings.Contains(err.Error(), "already joined on this node in memory") {
 			t.Errorf("got %v", err)
 		}

@@ -3,12 +3,14 @@ package pebble_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -113,6 +115,13 @@ func TestRolloutOnDisk(t *testing.T) {
 			if joined := net.Node(i).Discovery().Me().Groups(); len(joined) != 1 {
 				t.Errorf("node %d is in %d groups", i, len(joined))
 			}
+		}
+		// A backup does not miss the predecessor, even if the program no longer names it.
+		g, err := groups.Join(net.Restart(0), key, newCountersV2, fastBootstrap, groups.ExpectMembers(3))
+		join(0, g, err)
+		total(0, 32)
+		if m, err := backup.Write(ctx, net.Node(0), io.Discard); err != nil || len(m.Omitted) > 0 {
+			t.Errorf("the backup has returned %+v, %v", m, err)
 		}
 	})
 }
