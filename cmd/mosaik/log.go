@@ -70,8 +70,10 @@ input (JSON Lines), and skips blank lines. It stops at the first invalid line, a
 lines before it. If the log has no types yet, its items become JSON values.
 
 With --source, the command can be repeated after a failure, or after the file has grown: it skips
-as many items as the log has received from that source. Give each file its own source. If the log
-loses earlier items meanwhile, as in a restore, the command fails, and the next run appends them.
+as many items as the log has received from that source. Give each file its own source. In a log of
+JSON values or strings, the command fails if the last item that it skips differs from the stored
+one. If the log loses earlier items meanwhile, as in a restore, the command fails, and the next run
+appends them.
 
   mosaik log append shop orders --source orders-2026-01 < orders-2026-01.jsonl`
 	cmd.Flags().StringVar(&o.Source, "source", "", "`name` of the input, so that each of its items is appended exactly once in all runs")

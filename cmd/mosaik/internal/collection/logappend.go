@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // Limits of appending from standard input, in bytes of JSON.
@@ -106,6 +107,10 @@ type appender struct {
 	// previous is the sequence number of the last stored batch, or zero. Each append depends on it, so the items of the source
 	// have no gap and the highest number tells how many there are.
 	previous uint64
+	// lastOffset is the offset of the last stored item.
+	lastOffset uint64
+	// verbatim is set if the log returns its items as they were appended, unlike a log with a Go type.
+	verbatim bool
 }
 
 // appendArgs appends the arguments in one batch, which must start at the offset next unless that is nil.
@@ -135,6 +140,7 @@ func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) 
 	if err := a.findStored(ctx); err != nil {
 		return err
 	}
+	a.verbatim = p.typ == jsonvalue.Type || jsoncollection.TypeDescription(p.typ) == "string"
 	r := bufio.NewReaderSize(input.Reader(in), batchBytes)
 	var batch lineBatch
 	for n := 1; ; n++ {
@@ -201,6 +207,11 @@ func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
 	}
 	for limit := len(b.values); len(b.values) > 0; {
 		n := int(min(a.stored-a.consumed, uint64(len(b.values))))
+		if skipsLast := n > 0 && a.consumed+uint64(n) == a.stored; skipsLast && a.verbatim {
+			if err := a.compareLast(ctx, b.values[n-1]); err != nil {
+				return fmt.Errorf("line %d: %w", b.lines[n-1], err)
+			}
+		}
 		a.result.Skipped += n
 		if n == 0 {
 			size := min(limit, len(b.values))
@@ -217,6 +228,22 @@ func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
 		}
 		a.consumed += uint64(n)
 		b = lineBatch{b.lines[n:], b.values[n:]}
+	}
+	return nil
+}
+
+// compareLast returns an error if the last stored item differs from value, which is the input's item in its position. The source
+// then belongs to another input. An item that the log has removed cannot be compared.
+func (a *appender) compareLast(ctx context.Context, value text) error {
+	for item, err := range a.log.Read(ctx, collections.AtOffset(a.lastOffset), collections.AtOffset(a.lastOffset+1)) {
+		switch {
+		case errors.Is(err, collections.ErrTrimmed):
+			return nil
+		case err != nil:
+			return err
+		case !jsonvalue.Equal(string(item.Value), string(value)):
+			return fmt.Errorf("it differs from the last item of the source %q, at offset %d; give each file its own --source", a.source, a.lastOffset)
+		}
 	}
 	return nil
 }
@@ -239,7 +266,7 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 		return 0, err
 	}
 	n = min(span.Len(), len(values))
-	a.previous, a.stored = a.stored+1, a.stored+uint64(span.Len())
+	a.previous, a.stored, a.lastOffset = a.stored+1, a.stored+uint64(span.Len()), span.Last
 	a.result.Appended += n
 	a.result.Last = span.First + uint64(n) - 1
 	return n, nil
@@ -272,7 +299,7 @@ func (a *appender) findStored(ctx context.Context) error {
 		case span.Len() > 0 && stored < a.stored:
 			return a.lostError()
 		case span.Len() > 0:
-			a.previous, a.stored = first, stored
+			a.previous, a.stored, a.lastOffset = first, stored, span.Last
 			return nil
 		case first == tried:
 			return fmt.Errorf("another program has used the source %q with its own sequence numbers; choose another name", a.source)

@@ -122,6 +122,10 @@ func TestAppendFromSourceOnce(t *testing.T) {
 		if _, err := l.appendLines(o, chunks(lines[:5], 5)); err == nil || !strings.Contains(err.Error(), "the input has 5 items, but the log already has 60") {
 			t.Errorf("a shorter file: %v", err)
 		}
+		other := slices.Repeat([]string{"other"}, 70)
+		if r, err := l.appendLines(o, chunks(other, 25)); err == nil || !strings.Contains(err.Error(), "line 60: it differs") || r.Appended > 0 {
+			t.Errorf("another file: %+v, %v", r, err)
+		}
 	})
 }
 
