@@ -31,8 +31,8 @@ func TestLossyInputIsRejected(t *testing.T) {
 	})
 }
 
-// JavaScript warns once about an unknown option, and still sends the request.
-func TestUnknownOptionsAreLogged(t *testing.T) {
+// JavaScript throws for an unknown option, and sends no request.
+func TestUnknownOptionsAreRejected(t *testing.T) {
 	t.Parallel()
 	proctest.Start(t, node.command(t, serve(t, queueAndLogHandler(t)), "faults", "unknown_options")).Finish()
 }

@@ -137,12 +137,10 @@ class TransportTest(unittest.TestCase):
             self.publish("", body, exchange=exchange, headers=headers)
             self.assertEqual(self.receive().payload, body)
 
-    def test_ignored_isolation_is_logged(self):
+    def test_ignored_isolation_is_rejected(self):
         for url, options, text in (("memory://", {}, "memory://"), (None, {"global_keyprefix": "a"}, "keyprefix")):
-            with kombu.Connection(url, transport=TRANSPORT, transport_options=options) as connection:
-                with self.assertLogs("mosaik", "WARNING") as logs:
-                    connection.connect()
-                self.assertIn(text, logs.output[0])
+            with self.assertRaisesRegex(ImproperlyConfigured, text):
+                kombu.Connection(url, transport=TRANSPORT, transport_options=options).connect()
 
     def test_token_file_as_path(self):
         with tempfile.NamedTemporaryFile("w") as file:

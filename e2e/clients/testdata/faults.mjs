@@ -57,19 +57,15 @@ const scenarios = {
 
   async unknown_options() {
     const [jobs, orders] = [net.queue("jobs"), net.log("orders")];
-    /** @type {string[]} */
-    const warnings = [];
-    console.warn = (message) => message.includes("option") && warnings.push(message);
-    for (const sequence of [1, 2]) {
-      equal((await orders.append(1, { source: "s", sequence, ifNext: 9 })).first, sequence);
-      await jobs.setSchedule("yearly", 1, { cron: "0 0 1 1 *", priority: 1, timezone: "UTC" });
-      orders.workers("w", { orderBy: "account", stopAtDeadLetters: true });
+    for (const [field, call] of /** @type {[string, () => unknown][]} */ ([
+      ["ifNext", () => orders.append(1, { ifNext: 9 })],
+      ["delayMs", () => jobs.push(1, { delayMs: 86_400_000 })],
+      ["timezone", () => jobs.setSchedule("yearly", 1, { cron: "0 0 1 1 *", timezone: "UTC" })],
+      ["stopAtDeadLetters", () => orders.workers("w", { stopAtDeadLetters: true })],
+    ])) {
+      await fails("invalid_argument", "none", field, async () => call());
     }
-    equal(warnings, [
-      'mosaik: append ignores the unknown option "ifNext"',
-      'mosaik: setSchedule ignores the unknown option "timezone"',
-      'mosaik: workers ignores the unknown option "stopAtDeadLetters"',
-    ]);
+    equal((await orders.append(1)).first, 1);
   },
 
   async idle_cursor() {

@@ -96,11 +96,8 @@ const scenarios = {
       /generator function/,
     );
     await assert.rejects(queue.runPool(self, { processes: 1, onChildExit() {} }), /export it/);
-    const unknown = [];
-    console.warn = (message) => unknown.push(...(/unknown option "(.*)"/.exec(message)?.slice(1) ?? []));
-    for (const _ of [1, 2]) await queue.push(1, { jobId: "a", delay: 1 });
-    await queue.runPool(() => {}, { concurrency: 8, lease: 5000, signal: AbortSignal.abort() });
-    equal(unknown, ["jobId", "concurrency"]);
+    await assert.rejects(async () => queue.push(1, { jobId: "a", delay: 1 }), { field: "jobId" });
+    await assert.rejects(queue.runPool(() => {}, { concurrency: 8 }), { field: "concurrency" });
   },
 
   async inline() {

@@ -314,10 +314,7 @@ const scenarios = {
   },
 
   async update_ttl() {
-    const warnings = [];
-    console.warn = (text) => warnings.push(text);
-    await net.map("values").update("k", () => 1, { ttl: 500 });
-    equal(warnings, ['mosaik: update ignores the unknown option "ttl"']);
+    await assert.rejects(net.map("values").update("k", () => 1, { ttl: 500 }), { field: "ttl" });
   },
 
   async send_alone() {
@@ -327,7 +324,6 @@ const scenarios = {
 
   // Every method that sends a request ends with its signal.
   async signals() {
-    console.warn = (text) => assert.doesNotMatch(text, /unknown option/);
     const client = connect(await listen(() => {}));
     const log = client.log("l");
     const targets = [client, log, log.cursor("c"), log.workers("w"), client.stream("s")];

@@ -1,7 +1,7 @@
 // The servers of a client, and what the client has learned about them.
 
 import { Token } from "./credentials.mjs";
-import { invalid, warnUnknownOptions } from "./errors.mjs";
+import { invalid, rejectUnknownOptions } from "./errors.mjs";
 import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
@@ -53,7 +53,7 @@ export class Cluster {
     address,
     { token, tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE") ?? "", ...unknown },
   ) {
-    warnUnknownOptions("connect", unknown);
+    rejectUnknownOptions("connect", unknown);
     const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
     const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL") ?? "", "http://127.0.0.1:7070"].map(
       splitURLs,

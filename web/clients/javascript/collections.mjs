@@ -1,7 +1,7 @@
 // Maps, sets, lists, cells and streams.
 
 import { durationText, exactInteger, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
-import { invalid, isConflict, isMissing, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { invalid, isConflict, isMissing, MosaikError, rejectUnknownOptions } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
 import { withLease } from "./leases.mjs";
 import { interruptible, signalOf } from "./signals.mjs";
@@ -113,7 +113,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
   get(key, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
@@ -122,7 +122,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
    */
   put(key, value, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("put", unknown);
+    rejectUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value, signal });
   }
 
@@ -137,7 +137,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {T} value @param {(held: HeldEntry) => Promise<R> | R} run @param {LockOptions} [options]
    */
   async putEphemeral(key, value, run, { wait = 0, lease, signal, ...unknown } = {}) {
-    warnUnknownOptions("putEphemeral", unknown);
+    rejectUnknownOptions("putEphemeral", unknown);
     if (typeof run !== "function") throw invalid("run", "putEphemeral needs a function to run while the entry exists");
     return withLease(
       this._transport,
@@ -221,7 +221,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
    */
   async add(key, amount = 1, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("add", unknown);
+    rejectUnknownOptions("add", unknown);
     return (await this._write("POST", "/add", { query: { key, ttl }, body: exactInteger(amount), signal })).value;
   }
 
@@ -316,7 +316,7 @@ export class MosaikMap extends Collection {
    * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
    */
   async *items({ prefix, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     for await (const { key, value } of this._pages("entries", { prefix, strong, signal })) yield [key, value];
   }
 
@@ -352,7 +352,7 @@ function txnEntries(field, entries) {
 export class MosaikSet extends Collection {
   /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
   async has(element, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("has", unknown);
+    rejectUnknownOptions("has", unknown);
     return (await this._read({ key: element, strong, signal })) === true;
   }
 
@@ -361,7 +361,7 @@ export class MosaikSet extends Collection {
    * @param {any} element @param {CallOptions & {ttl?: number}} [options]
    */
   async add(element, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("add", unknown);
+    rejectUnknownOptions("add", unknown);
     return (await this._write("PUT", "", { query: { key: element, ttl }, signal })).ok;
   }
 
@@ -372,7 +372,7 @@ export class MosaikSet extends Collection {
 
   /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
   items({ prefix, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("elements", { prefix, strong, signal });
   }
 }
@@ -386,7 +386,7 @@ export class List extends Collection {
 
   /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
   async get(position, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal }, positionPath(position));
   }
 
@@ -410,13 +410,13 @@ export class List extends Collection {
    * @param {CallOptions & {last?: boolean}} [options]
    */
   pop({ last = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("pop", unknown);
+    rejectUnknownOptions("pop", unknown);
     return this._write("POST", "/pop", { query: { last }, signal });
   }
 
   /** Yield the elements in order. @param {ReadOptions} [options] */
   items({ strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("elements", { strong, signal });
   }
 }
@@ -425,7 +425,7 @@ export class List extends Collection {
 export class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
   get({ strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal });
   }
 

@@ -133,16 +133,9 @@ export function examinable(error) {
 /** Return the error for a request that is not sent. @param {string} field @param {string} message */
 export const invalid = (field, message) => new MosaikError(0, { code: "invalid_argument", message, field });
 
-/** @type {Set<string>} */
-const optionWarnings = new Set();
-
-/** Warn once about each unknown option. An error would break existing programs. @param {string} method @param {object} unknown */
-export function warnUnknownOptions(method, unknown) {
-  for (const name of Object.keys(unknown)) {
-    const message = `mosaik: ${method} ignores the unknown option "${name}"`;
-    if (!optionWarnings.has(message)) console.warn(message);
-    optionWarnings.add(message);
-  }
+/** Throw if a method has options that it does not know. @param {string} method @param {object} unknown */
+export function rejectUnknownOptions(method, unknown) {
+  for (const name of Object.keys(unknown)) throw invalid(name, `${method} has no option "${name}"`);
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
-import { isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { isTemporary, MosaikError, rejectUnknownOptions } from "./errors.mjs";
 import { latestEvents } from "./latest.mjs";
 import { interruptible, onAbort } from "./signals.mjs";
 import { Backoff, sleep, watchdog } from "./timing.mjs";
@@ -262,7 +262,7 @@ export function subscribe(transport, of, options = {}) {
 
 /** @param {Transport} transport @param {string[]} of @param {FollowOptions} options */
 async function* subscribedEvents(transport, of, { changes = false, availability: always = false, signal, ...unknown }) {
-  warnUnknownOptions("follow", unknown);
+  rejectUnknownOptions("follow", unknown);
   const availability = new Availability(of, changes, always);
   const outages = availability.collections.length > 0 ? availability : undefined;
   for await (const item of resumableEvents(transport, "follow", { of, changes }, signal, outages)) {

@@ -8,7 +8,7 @@ import {
   isTemporary,
   logFailure,
   MosaikError,
-  warnUnknownOptions,
+  rejectUnknownOptions,
 } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
 import { workerHeaders } from "./platform.mjs";
@@ -36,7 +36,7 @@ const cancellationCodes = ["canceled", "unknown", "deadline_exceeded", "aborted"
  * @param {Transport} client @param {string} name @param {ServedFunction} run @param {PoolOptions} options
  */
 export async function serveFunction(client, name, run, { workers, gracePeriod, signal, ...unknown }) {
-  warnUnknownOptions("serve", unknown);
+  rejectUnknownOptions("serve", unknown);
   checkCallable(run);
   const transport = new PoolTransport(client.cluster);
   transport.claimHeaders = await workerHeaders();

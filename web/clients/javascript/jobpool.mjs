@@ -10,7 +10,7 @@ import {
   MosaikError,
   PermanentError,
   Snooze,
-  warnUnknownOptions,
+  rejectUnknownOptions,
   withoutStack,
 } from "./errors.mjs";
 import { checkStep } from "./handlers.mjs";
@@ -43,7 +43,7 @@ export async function runJobs(client, path, query, handler, options) {
   for (const hook of ["onChildStart", "onChildExit"]) {
     if (hook in unknown) throw invalid(hook, `${hook} is not an option; export it from the handler's module`);
   }
-  warnUnknownOptions("runPool", unknown);
+  rejectUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
   transport.claimHeaders = await workerHeaders();
   const runner =
@@ -229,7 +229,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
-    warnUnknownOptions("doneAndEnqueue", unknown);
+    rejectUnknownOptions("doneAndEnqueue", unknown);
     const body = await completionBody(grant, next, result);
     if (steps.error) throw steps.error;
     settled = true;

@@ -3,7 +3,7 @@
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
 import { durationText, exactInteger, plainText, quoted } from "./encoding.mjs";
-import { warnUnknownOptions } from "./errors.mjs";
+import { rejectUnknownOptions } from "./errors.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { jobBody, traceHeaders } from "./jobspec.mjs";
 import { awaitResult } from "./results.mjs";
@@ -89,7 +89,7 @@ export class Queue extends Collection {
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
   get(key, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
@@ -119,7 +119,7 @@ export class Queue extends Collection {
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
   items({ state, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("entries", { state, strong, signal });
   }
 
@@ -153,7 +153,7 @@ export class Queue extends Collection {
    * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
    */
   async result(key, { timeout = Infinity, signal, ...unknown } = {}) {
-    warnUnknownOptions("result", unknown);
+    rejectUnknownOptions("result", unknown);
     return awaitResult(this._transport, this._path + "/status", key, timeout, signal);
   }
 
@@ -168,7 +168,7 @@ export class Queue extends Collection {
    */
   async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, signal, ...options }) {
     const { key, priority, delay, unique, uniqueFor, ...unknown } = options;
-    warnUnknownOptions("setSchedule", unknown);
+    rejectUnknownOptions("setSchedule", unknown);
     const job = jobBody({ value, key, priority, delay, unique, uniqueFor });
     const body = { cron, time_zone: timeZone, every: durationText(every), catch_up: catchUp, job };
     await this._write("PUT", schedulePath(name), { body, signal });
@@ -220,7 +220,7 @@ export class Queue extends Collection {
    * @param {CallOptions & {forgetCompleted?: boolean}} [options]
    */
   clear({ forgetCompleted = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("clear", unknown);
+    rejectUnknownOptions("clear", unknown);
     return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted }, signal });
   }
 
@@ -313,7 +313,7 @@ export class Queue extends Collection {
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
 function pushRequest(body, { priority = 0, delay = 0, trace, signal, ...unknown }, query) {
-  warnUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
+  rejectUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
   return {
     query: { ...query, priority: plainText(priority), delay: delayParameter(delay) },
     body,

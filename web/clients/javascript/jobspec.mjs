@@ -1,7 +1,7 @@
 // The description of a job to enqueue.
 
 import { durationText, exactInteger } from "./encoding.mjs";
-import { warnUnknownOptions } from "./errors.mjs";
+import { rejectUnknownOptions } from "./errors.mjs";
 
 /** @import { Trace } from "./jobs.mjs" */
 
@@ -21,7 +21,7 @@ import { warnUnknownOptions } from "./errors.mjs";
 
 /** Return a job in the API's form. @param {JobSpec} job */
 export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...unknown }) {
-  warnUnknownOptions("doneAndEnqueue", unknown);
+  rejectUnknownOptions("doneAndEnqueue", unknown);
   return {
     value,
     key: exactInteger(key),

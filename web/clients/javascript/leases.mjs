@@ -1,6 +1,6 @@
 // The renewal of leases, and locks.
 
-import { examinable, hasCode, isInterruption, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { examinable, hasCode, isInterruption, isTemporary, MosaikError, rejectUnknownOptions } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { onAbort, unlessAborted } from "./signals.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
@@ -220,7 +220,7 @@ export class Claim {
  */
 export async function withLease(transport, name, path, query, options, run, entry) {
   const { wait = Infinity, lease = 30_000, signal, ...unknown } = options ?? {};
-  warnUnknownOptions("lock", unknown);
+  rejectUnknownOptions("lock", unknown);
   const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal, entry);
   claim.startRenewing();
   let result;

@@ -3,7 +3,7 @@
 import { appendShared } from "./appends.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
 import { encoded, identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
-import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, warnUnknownOptions } from "./errors.mjs";
+import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, rejectUnknownOptions } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { traceHeaders } from "./jobspec.mjs";
@@ -124,7 +124,7 @@ export class Log {
 
   /** @param {any[]} values @param {Record<string, string>} condition @param {AppendOptions} [options] @returns {Promise<Span>} */
   async #append(values, condition, { source, sequence, previous, trace, signal, ...unknown } = {}) {
-    warnUnknownOptions("append", unknown);
+    rejectUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     const transport = this.#transport;
     const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
@@ -163,7 +163,7 @@ export class Log {
    * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
    */
   async *read({ start = "oldest", end = "next", skipTrimmed = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("read", unknown);
+    rejectUnknownOptions("read", unknown);
     const query = { from: positionText(start), to: positionText(end) };
     for (let more = true; more && !signal?.aborted;) {
       let page;
@@ -190,7 +190,7 @@ export class Log {
 
   /** @param {LogReadOptions & {start?: Position}} options @returns {AsyncGenerator<LogItem<T>, void, void>} */
   async *#tail({ start = "oldest", skipTrimmed = false, signal, ...unknown }) {
-    warnUnknownOptions("tail", unknown);
+    rejectUnknownOptions("tail", unknown);
     const events = resumableEvents(this.#transport, this.#path + "/tail", { from: positionText(start) }, signal);
     for await (const { kind, ...event } of events) {
       if (signal?.aborted) return;
@@ -282,7 +282,7 @@ export class Log {
    * @param {string} name @param {{lease?: number, wait?: number}} [options] @returns {Cursor<T>}
    */
   cursor(name, { lease, wait, ...unknown } = {}) {
-    warnUnknownOptions("cursor", unknown);
+    rejectUnknownOptions("cursor", unknown);
     return new Cursor(this.#transport, `${this.#path}/cursors`, name, this, { lease, wait });
   }
 
@@ -297,7 +297,7 @@ export class Log {
    * @returns {Workers<T>}
    */
   workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
-    warnUnknownOptions("workers", unknown);
+    rejectUnknownOptions("workers", unknown);
     return new Workers(this.#transport, `${this.#path}/workers`, name, {
       order_by: orderBy,
       stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
@@ -371,7 +371,7 @@ export class Cursor extends Consumer {
    */
   hold(run, options) {
     const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
-    warnUnknownOptions("hold", unknown);
+    rejectUnknownOptions("hold", unknown);
     return withLease(
       this._transport,
       "cursor " + this.name,
@@ -399,7 +399,7 @@ export class Cursor extends Consumer {
    * @param {BatchHandler<T>} handler @param {StageOptions} [options]
    */
   async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
-    warnUnknownOptions("run", unknown);
+    rejectUnknownOptions("run", unknown);
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
@@ -472,7 +472,7 @@ function heldCursor(log, name, claim, committed) {
       return (exposed ??= claim.signal);
     },
     tail({ skipTrimmed, signal, ...unknown } = {}) {
-      warnUnknownOptions("tail", unknown);
+      rejectUnknownOptions("tail", unknown);
       return interruptible(signal, (stop) => heldItems(skipTrimmed, stop));
     },
     async commit({ offset, resume }, options) {

@@ -4,7 +4,7 @@ import { Cluster } from "./cluster.mjs";
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
 import { configBody, parseCollection } from "./config.mjs";
 import { quoted } from "./encoding.mjs";
-import { warnUnknownOptions } from "./errors.mjs";
+import { rejectUnknownOptions } from "./errors.mjs";
 import { streamCall, subscribe } from "./events.mjs";
 import { serveFunction } from "./functions.mjs";
 import { Queue } from "./jobs.mjs";
@@ -213,7 +213,7 @@ export class Network {
    */
   call(name, argument = null, { timeout, signal, ...unknown } = {}) {
     const limit = timeout ?? this._transport.timeout;
-    warnUnknownOptions("call", unknown);
+    rejectUnknownOptions("call", unknown);
     return this._transport.ask({
       method: "POST",
       path: "functions/" + quoted(name),
@@ -234,7 +234,7 @@ export class Network {
    * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
    */
   callStream(name, argument = null, { signal, ...unknown } = {}) {
-    warnUnknownOptions("callStream", unknown);
+    rejectUnknownOptions("callStream", unknown);
     return interruptible(signal, (stop) => streamCall(this._transport, name, argument, stop));
   }
 
@@ -281,5 +281,5 @@ const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "
 /** @param {string} method @param {SourceOptions} [options] */
 function checkSourceOptions(method, options) {
   const { strictSteps, ...unknown } = options ?? {};
-  warnUnknownOptions(method, unknown);
+  rejectUnknownOptions(method, unknown);
 }

@@ -1,6 +1,6 @@
 // Cancellation with signals.
 
-import { warnUnknownOptions } from "./errors.mjs";
+import { rejectUnknownOptions } from "./errors.mjs";
 
 /**
  * @typedef {object} CallOptions
@@ -12,9 +12,9 @@ import { warnUnknownOptions } from "./errors.mjs";
 
 /** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
 export function signalOf(method, options) {
-  if (typeof options !== "object" || !options) return undefined;
+  if (typeof options !== "object" || !options || Array.isArray(options)) return undefined;
   const { signal, ...unknown } = /** @type {CallOptions} */ (options);
-  warnUnknownOptions(method, unknown);
+  rejectUnknownOptions(method, unknown);
   return typeof signal?.addEventListener === "function" ? signal : undefined;
 }
 

@@ -54,9 +54,17 @@ def _on_task_received(sender: Any, request: Any, **_: Any) -> None:
 task_received.connect(_on_task_received)
 
 
-@functools.lru_cache(maxsize=32)
-def _warn_once(message: str) -> None:
-    logger.warning("%s", message)
+def _check_isolation(client: Any) -> None:
+    """Reject the settings that would keep an application's tasks apart with another transport."""
+    scheme, separator, _ = (client.hostname or "").partition("://")
+    if separator and scheme not in SCHEMES:
+        raise ImproperlyConfigured(
+            f"broker_url ({scheme}://) names another broker, but broker_transport selects mosaik; remove one of them"
+        )
+    if client.transport_options.get("global_keyprefix") and "prefix" not in client.transport_options:
+        raise ImproperlyConfigured(
+            'global_keyprefix does not separate applications on mosaik; set the transport option "prefix" instead'
+        )
 
 
 def _queues_being_declared() -> list[str]:
@@ -315,6 +323,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             name: os.fspath(value) if isinstance(value, os.PathLike) else value
             for name, value in client.transport_options.items()
         }
+        _check_isolation(client)
         client.cycle = None  # The store fails over between all URLs, so Kombu must not switch to one of them.
         self.store = open_store(client.transport_options, client.alt or client.hostname)
         self.lease: float = client.transport_options.get("lease", _DEFAULT_LEASE)
@@ -342,23 +351,8 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         return self.store.uri
 
     def establish_connection(self) -> Any:
-        self._warn_about_isolation()
         call(self.store, lambda: self.store.ask(Request("GET", "about", timeout=self.client.connect_timeout)))
         return super().establish_connection()
-
-    def _warn_about_isolation(self) -> None:
-        """Warn about the settings that would keep an application's tasks apart with another transport."""
-        scheme, separator, _ = (self.client.hostname or "").partition("://")
-        if separator and scheme not in SCHEMES:
-            _warn_once(
-                f"broker_url ({scheme}://) is ignored, because broker_transport selects mosaik: tasks go to the "
-                f"workers of {self.store.uri}; unset broker_transport to use that URL"
-            )
-        if self.client.transport_options.get("global_keyprefix") and "prefix" not in self.client.transport_options:
-            _warn_once(
-                f"global_keyprefix is ignored: this application shares its tasks and results with the others on "
-                f'{self.store.uri}; set the transport option "prefix" to separate them'
-            )
 
     def close_connection(self, connection: Any) -> None:
         super().close_connection(connection)
