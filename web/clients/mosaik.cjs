@@ -156,16 +156,9 @@ function examinable(error) {
 /** Return the error for a request that is not sent. @param {string} field @param {string} message */
 const invalid = (field, message) => new MosaikError(0, { code: "invalid_argument", message, field });
 
-/** @type {Set<string>} */
-const optionWarnings = new Set();
-
-/** Warn once about each unknown option. An error would break existing programs. @param {string} method @param {object} unknown */
-function warnUnknownOptions(method, unknown) {
-  for (const name of Object.keys(unknown)) {
-    const message = `mosaik: ${method} ignores the unknown option "${name}"`;
-    if (!optionWarnings.has(message)) console.warn(message);
-    optionWarnings.add(message);
-  }
+/** Throw if a method has options that it does not know. @param {string} method @param {object} unknown */
+function rejectUnknownOptions(method, unknown) {
+  for (const name of Object.keys(unknown)) throw invalid(name, `${method} has no option "${name}"`);
 }
 
 /**
@@ -653,9 +646,9 @@ const isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.cod
 
 /** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
 function signalOf(method, options) {
-  if (typeof options !== "object" || !options) return undefined;
+  if (typeof options !== "object" || !options || Array.isArray(options)) return undefined;
   const { signal, ...unknown } = /** @type {CallOptions} */ (options);
-  warnUnknownOptions(method, unknown);
+  rejectUnknownOptions(method, unknown);
   return typeof signal?.addEventListener === "function" ? signal : undefined;
 }
 
@@ -2195,7 +2188,7 @@ function subscribe(transport, of, options = {}) {
 
 /** @param {Transport} transport @param {string[]} of @param {FollowOptions} options */
 async function* subscribedEvents(transport, of, { changes = false, availability: always = false, signal, ...unknown }) {
-  warnUnknownOptions("follow", unknown);
+  rejectUnknownOptions("follow", unknown);
   const availability = new Availability(of, changes, always);
   const outages = availability.collections.length > 0 ? availability : undefined;
   for await (const item of resumableEvents(transport, "follow", { of, changes }, signal, outages)) {
@@ -2451,7 +2444,7 @@ class Claim {
  */
 async function withLease(transport, name, path, query, options, run, entry) {
   const { wait = Infinity, lease = 30_000, signal, ...unknown } = options ?? {};
-  warnUnknownOptions("lock", unknown);
+  rejectUnknownOptions("lock", unknown);
   const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal, entry);
   claim.startRenewing();
   let result;
@@ -3537,7 +3530,7 @@ class MosaikMap extends Collection {
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
   get(key, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
@@ -3546,7 +3539,7 @@ class MosaikMap extends Collection {
    * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
    */
   put(key, value, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("put", unknown);
+    rejectUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value, signal });
   }
 
@@ -3561,7 +3554,7 @@ class MosaikMap extends Collection {
    * @param {any} key @param {T} value @param {(held: HeldEntry) => Promise<R> | R} run @param {LockOptions} [options]
    */
   async putEphemeral(key, value, run, { wait = 0, lease, signal, ...unknown } = {}) {
-    warnUnknownOptions("putEphemeral", unknown);
+    rejectUnknownOptions("putEphemeral", unknown);
     if (typeof run !== "function") throw invalid("run", "putEphemeral needs a function to run while the entry exists");
     return withLease(
       this._transport,
@@ -3645,7 +3638,7 @@ class MosaikMap extends Collection {
    * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
    */
   async add(key, amount = 1, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("add", unknown);
+    rejectUnknownOptions("add", unknown);
     return (await this._write("POST", "/add", { query: { key, ttl }, body: exactInteger(amount), signal })).value;
   }
 
@@ -3740,7 +3733,7 @@ class MosaikMap extends Collection {
    * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
    */
   async *items({ prefix, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     for await (const { key, value } of this._pages("entries", { prefix, strong, signal })) yield [key, value];
   }
 
@@ -3776,7 +3769,7 @@ function txnEntries(field, entries) {
 class MosaikSet extends Collection {
   /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
   async has(element, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("has", unknown);
+    rejectUnknownOptions("has", unknown);
     return (await this._read({ key: element, strong, signal })) === true;
   }
 
@@ -3785,7 +3778,7 @@ class MosaikSet extends Collection {
    * @param {any} element @param {CallOptions & {ttl?: number}} [options]
    */
   async add(element, { ttl = 0, signal, ...unknown } = {}) {
-    warnUnknownOptions("add", unknown);
+    rejectUnknownOptions("add", unknown);
     return (await this._write("PUT", "", { query: { key: element, ttl }, signal })).ok;
   }
 
@@ -3796,7 +3789,7 @@ class MosaikSet extends Collection {
 
   /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
   items({ prefix, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("elements", { prefix, strong, signal });
   }
 }
@@ -3810,7 +3803,7 @@ class List extends Collection {
 
   /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
   async get(position, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal }, positionPath(position));
   }
 
@@ -3834,13 +3827,13 @@ class List extends Collection {
    * @param {CallOptions & {last?: boolean}} [options]
    */
   pop({ last = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("pop", unknown);
+    rejectUnknownOptions("pop", unknown);
     return this._write("POST", "/pop", { query: { last }, signal });
   }
 
   /** Yield the elements in order. @param {ReadOptions} [options] */
   items({ strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("elements", { strong, signal });
   }
 }
@@ -3849,7 +3842,7 @@ class List extends Collection {
 class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
   get({ strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal });
   }
 
@@ -4811,7 +4804,7 @@ class ProcessRunner {
 
 /** Return a job in the API's form. @param {JobSpec} job */
 function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...unknown }) {
-  warnUnknownOptions("doneAndEnqueue", unknown);
+  rejectUnknownOptions("doneAndEnqueue", unknown);
   return {
     value,
     key: exactInteger(key),
@@ -4932,7 +4925,7 @@ async function runJobs(client, path, query, handler, options) {
   for (const hook of ["onChildStart", "onChildExit"]) {
     if (hook in unknown) throw invalid(hook, `${hook} is not an option; export it from the handler's module`);
   }
-  warnUnknownOptions("runPool", unknown);
+  rejectUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
   transport.claimHeaders = await workerHeaders();
   const runner =
@@ -5118,7 +5111,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
-    warnUnknownOptions("doneAndEnqueue", unknown);
+    rejectUnknownOptions("doneAndEnqueue", unknown);
     const body = await completionBody(grant, next, result);
     if (steps.error) throw steps.error;
     settled = true;
@@ -5299,7 +5292,7 @@ class Queue extends Collection {
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
   get(key, { strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("get", unknown);
+    rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
@@ -5329,7 +5322,7 @@ class Queue extends Collection {
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
   items({ state, strong, signal, ...unknown } = {}) {
-    warnUnknownOptions("items", unknown);
+    rejectUnknownOptions("items", unknown);
     return this._pages("entries", { state, strong, signal });
   }
 
@@ -5363,7 +5356,7 @@ class Queue extends Collection {
    * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
    */
   async result(key, { timeout = Infinity, signal, ...unknown } = {}) {
-    warnUnknownOptions("result", unknown);
+    rejectUnknownOptions("result", unknown);
     return awaitResult(this._transport, this._path + "/status", key, timeout, signal);
   }
 
@@ -5378,7 +5371,7 @@ class Queue extends Collection {
    */
   async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, signal, ...options }) {
     const { key, priority, delay, unique, uniqueFor, ...unknown } = options;
-    warnUnknownOptions("setSchedule", unknown);
+    rejectUnknownOptions("setSchedule", unknown);
     const job = jobBody({ value, key, priority, delay, unique, uniqueFor });
     const body = { cron, time_zone: timeZone, every: durationText(every), catch_up: catchUp, job };
     await this._write("PUT", schedulePath(name), { body, signal });
@@ -5430,7 +5423,7 @@ class Queue extends Collection {
    * @param {CallOptions & {forgetCompleted?: boolean}} [options]
    */
   clear({ forgetCompleted = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("clear", unknown);
+    rejectUnknownOptions("clear", unknown);
     return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted }, signal });
   }
 
@@ -5523,7 +5516,7 @@ class Queue extends Collection {
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
 function pushRequest(body, { priority = 0, delay = 0, trace, signal, ...unknown }, query) {
-  warnUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
+  rejectUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
   return {
     query: { ...query, priority: plainText(priority), delay: delayParameter(delay) },
     body,
@@ -5899,7 +5892,7 @@ class Log {
 
   /** @param {any[]} values @param {Record<string, string>} condition @param {AppendOptions} [options] @returns {Promise<Span>} */
   async #append(values, condition, { source, sequence, previous, trace, signal, ...unknown } = {}) {
-    warnUnknownOptions("append", unknown);
+    rejectUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     const transport = this.#transport;
     const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
@@ -5938,7 +5931,7 @@ class Log {
    * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
    */
   async *read({ start = "oldest", end = "next", skipTrimmed = false, signal, ...unknown } = {}) {
-    warnUnknownOptions("read", unknown);
+    rejectUnknownOptions("read", unknown);
     const query = { from: positionText(start), to: positionText(end) };
     for (let more = true; more && !signal?.aborted;) {
       let page;
@@ -5965,7 +5958,7 @@ class Log {
 
   /** @param {LogReadOptions & {start?: Position}} options @returns {AsyncGenerator<LogItem<T>, void, void>} */
   async *#tail({ start = "oldest", skipTrimmed = false, signal, ...unknown }) {
-    warnUnknownOptions("tail", unknown);
+    rejectUnknownOptions("tail", unknown);
     const events = resumableEvents(this.#transport, this.#path + "/tail", { from: positionText(start) }, signal);
     for await (const { kind, ...event } of events) {
       if (signal?.aborted) return;
@@ -6057,7 +6050,7 @@ class Log {
    * @param {string} name @param {{lease?: number, wait?: number}} [options] @returns {Cursor<T>}
    */
   cursor(name, { lease, wait, ...unknown } = {}) {
-    warnUnknownOptions("cursor", unknown);
+    rejectUnknownOptions("cursor", unknown);
     return new Cursor(this.#transport, `${this.#path}/cursors`, name, this, { lease, wait });
   }
 
@@ -6072,7 +6065,7 @@ class Log {
    * @returns {Workers<T>}
    */
   workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
-    warnUnknownOptions("workers", unknown);
+    rejectUnknownOptions("workers", unknown);
     return new Workers(this.#transport, `${this.#path}/workers`, name, {
       order_by: orderBy,
       stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
@@ -6146,7 +6139,7 @@ class Cursor extends Consumer {
    */
   hold(run, options) {
     const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
-    warnUnknownOptions("hold", unknown);
+    rejectUnknownOptions("hold", unknown);
     return withLease(
       this._transport,
       "cursor " + this.name,
@@ -6174,7 +6167,7 @@ class Cursor extends Consumer {
    * @param {BatchHandler<T>} handler @param {StageOptions} [options]
    */
   async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
-    warnUnknownOptions("run", unknown);
+    rejectUnknownOptions("run", unknown);
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
@@ -6247,7 +6240,7 @@ function heldCursor(log, name, claim, committed) {
       return (exposed ??= claim.signal);
     },
     tail({ skipTrimmed, signal, ...unknown } = {}) {
-      warnUnknownOptions("tail", unknown);
+      rejectUnknownOptions("tail", unknown);
       return interruptible(signal, (stop) => heldItems(skipTrimmed, stop));
     },
     async commit({ offset, resume }, options) {
@@ -6518,7 +6511,7 @@ class Cluster {
     address,
     { token, tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE") ?? "", ...unknown },
   ) {
-    warnUnknownOptions("connect", unknown);
+    rejectUnknownOptions("connect", unknown);
     const origin = /^https?:/.test("") ? new URL(".", "").href : "";
     const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL") ?? "", "http://127.0.0.1:7070"].map(
       splitURLs,
@@ -6667,7 +6660,7 @@ const cancellationCodes = ["canceled", "unknown", "deadline_exceeded", "aborted"
  * @param {Transport} client @param {string} name @param {ServedFunction} run @param {PoolOptions} options
  */
 async function serveFunction(client, name, run, { workers, gracePeriod, signal, ...unknown }) {
-  warnUnknownOptions("serve", unknown);
+  rejectUnknownOptions("serve", unknown);
   checkCallable(run);
   const transport = new PoolTransport(client.cluster);
   transport.claimHeaders = await workerHeaders();
@@ -6950,7 +6943,7 @@ class Network {
    */
   call(name, argument = null, { timeout, signal, ...unknown } = {}) {
     const limit = timeout ?? this._transport.timeout;
-    warnUnknownOptions("call", unknown);
+    rejectUnknownOptions("call", unknown);
     return this._transport.ask({
       method: "POST",
       path: "functions/" + quoted(name),
@@ -6971,7 +6964,7 @@ class Network {
    * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
    */
   callStream(name, argument = null, { signal, ...unknown } = {}) {
-    warnUnknownOptions("callStream", unknown);
+    rejectUnknownOptions("callStream", unknown);
     return interruptible(signal, (stop) => streamCall(this._transport, name, argument, stop));
   }
 
@@ -7018,7 +7011,7 @@ const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "
 /** @param {string} method @param {SourceOptions} [options] */
 function checkSourceOptions(method, options) {
   const { strictSteps, ...unknown } = options ?? {};
-  warnUnknownOptions(method, unknown);
+  rejectUnknownOptions(method, unknown);
 }
 
 

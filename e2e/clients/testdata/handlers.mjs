@@ -97,7 +97,10 @@ const scenarios = {
     );
     await assert.rejects(queue.runPool(self, { processes: 1, onChildExit() {} }), /export it/);
     await assert.rejects(async () => queue.push(1, { jobId: "a", delay: 1 }), { field: "jobId" });
-    await assert.rejects(queue.runPool(() => {}, { concurrency: 8 }), { field: "concurrency" });
+    await assert.rejects(
+      queue.runPool(() => {}, { concurrency: 8 }),
+      { field: "concurrency" },
+    );
   },
 
   async inline() {

@@ -314,7 +314,10 @@ const scenarios = {
   },
 
   async update_ttl() {
-    await assert.rejects(net.map("values").update("k", () => 1, { ttl: 500 }), { field: "ttl" });
+    await assert.rejects(
+      net.map("values").update("k", () => 1, { ttl: 500 }),
+      { field: "ttl" },
+    );
   },
 
   async send_alone() {
