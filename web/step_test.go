@@ -140,15 +140,18 @@ func TestStepChecksItsClaim(t *testing.T) {
 	})
 }
 
-// Every route returns the first outcome of a step, which may hold the entry of another producer.
+// The first outcome of a step may hold the entry of another producer.
 func TestStepHidesReplacedEntryFromProducer(t *testing.T) {
 	withCluster(t, []*kind{logKind, queueKind}, func(c *cluster) {
 		c.want(0, 200, "", "PUT queues/c?key=k", `"private"`)
 		c.want(0, 200, "", "POST logs/c", "1")
 		_, query := c.takeClaim("logs/c/workers/w")
 		token := c.withScopes()("produce:queue/c consume:log/c")
-		for _, push := range []string{"PUT queues/c?key=k&", "POST queues/c?"} {
-			c.want(outsider, 200, `"value":null`, push+query+"a", `"new"`, token...)
+		for range 2 {
+			c.want(outsider, 200, `"value":null`, "PUT queues/c?key=k&"+query+"a", `"new"`, token...)
+		}
+		if body := c.want(outsider, 409, "step_reused", "POST queues/c?"+query+"a", `"new"`, token...).body; strings.Contains(body, "private") {
+			c.t.Errorf("a push with another key got %s", body)
 		}
 	})
 }
