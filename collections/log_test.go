@@ -82,7 +82,7 @@ func (c *logCluster) add() paymentLog {
 	node := c.Add()
 	c.DiscoverAll(c.t.Context())
 	if c.clients {
-		l := must(collections.NewLogClient[payment](node, "payments", c.opts...))
+		l := must(collections.DefineLog[payment]("payments", c.opts...).Client(node))
 		c.t.Cleanup(func() { l.Close() })
 		checkNoError(c.t, l.When().Online(c.t.Context()))
 		return l
