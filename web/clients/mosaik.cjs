@@ -264,6 +264,7 @@ function unrepresentable(parent, name, value) {
   if (typeof value === "number") return Number.isFinite(value) ? "" : String(value);
   if (typeof value === "function" || typeof value === "symbol") return "a " + typeof value;
   if (typeof value !== "object" || Array.isArray(value)) return "";
+  if (ArrayBuffer.isView(parent[name])) return "binary data; convert it to Base64"; // A Buffer has a toJSON method.
   const prototype = Object.getPrototypeOf(value);
   const plain = !prototype || !Object.getPrototypeOf(prototype);
   const builtin = Object.prototype.toString.call(value) !== "[object Object]"; // such as a Map, an Error or a Promise

@@ -95,6 +95,10 @@ class TransportTest(unittest.TestCase):
             connection.Producer().publish("x", "key", exchange=exchange, headers={"ticket": "of a reply"})
             wait_until(lambda: self.queue.stats()["ready"] == 1)
 
+    def test_task_without_queue_is_rejected(self):
+        with self.assertRaisesRegex(mosaik.Error, "has no queue for the key 'misspelled'"):
+            self.connection.Producer().publish("x", "misspelled", exchange="tasks", headers={"task": "add"})
+
     def test_unlimited_prefetch_is_bounded(self):
         self.publish("a", *range(257))
         self.consume("a", 0)

@@ -38,6 +38,7 @@ const scenarios = {
     equal(Object.fromEntries(await all(accounts.items())), { ann: large, eve: null });
     equal([await accounts.get("eve"), await accounts.get("bob")], [null, undefined]);
     await fails("invalid_argument", "none", "", () => accounts.put("eve", [NaN]));
+    await fails("invalid_argument", "none", "", () => accounts.put("eve", { photo: Buffer.from("x") }));
     equal([await net.deleteCollection("map", "js"), await net.deleteCollection("map", "js")], [true, false]);
 
     await net.createCollection("keyedlock", "js");

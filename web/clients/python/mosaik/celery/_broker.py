@@ -207,7 +207,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         for write in pending:
             call(store, write, limits)
         if not pending and "task" in message["headers"]:
-            logger.warning("dropping a task: the exchange %s has no queue for the key %r", exchange, routing_key)
+            raise Error(
+                "invalid_argument",
+                f"the task was not sent, because the exchange {exchange} has no queue for the key {routing_key!r};"
+                " declare that queue in task_queues, or correct the route",
+            )
 
     def guard(self, consumer: Any, request: Any) -> None:
         """Let a task that a worker has received from this channel start only while the channel holds its claim."""
