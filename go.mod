@@ -34,7 +34,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.6 // tests: strict parsing of the Kubernetes manifest in the manual
 	golang.org/x/crypto v0.62.0 // Argon2id for the network secret
 	golang.org/x/net v0.65.0 // Multicast DNS messages, only in internal/net/rendezvous/mdns: a parser with bounded allocations on hostile input
-	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store
+	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store, and concurrent reads of unique jobs
 	golang.org/x/sys v0.51.0 // the host's addresses without netlink; socket options; tests: network namespaces
 	golang.org/x/term v0.49.0 // terminal detection
 	golang.org/x/text v0.45.0 // Unicode normalization and byte-order marks in names and files

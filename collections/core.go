@@ -83,11 +83,11 @@ func decodeChange[K comparable, V any](e *engine.Event) (Change[K, V], bool) {
 
 // withValue returns an outcome with a value.
 func withValue[V any](o engine.Outcome, value V) Outcome[V] {
-	return Outcome[V]{Value: value, OK: o.OK, Version: o.Version, Evicted: o.Evicted, Duplicate: o.Duplicate}
+	return Outcome[V]{Value: value, OK: o.OK, Version: o.Version, Evicted: o.Evicted, EvictedKey: JSON(o.EvictedKey), Duplicate: o.Duplicate}
 }
 
 // counted converts the result of a write that counts rows.
-func counted(o engine.Outcome, err error) (Outcome[int], error) { return Outcome[int](o), err }
+func counted(o engine.Outcome, err error) (Outcome[int], error) { return withValue(o, o.Value), err }
 
 // write executes an operation and decodes the value of its result into Outcome.Value.
 func write[V any](ctx context.Context, h *handle, r engine.Request) (Outcome[V], error) {
@@ -164,6 +164,9 @@ type Outcome[T any] struct {
 
 	// Evicted reports that a full [Bounded] queue did not keep an entry that the write pushed.
 	Evicted bool
+	// EvictedKey is the key of the entry that a full [Bounded] queue has evicted, which may be the pushed entry, or the last such key
+	// if there are several. It is empty if nothing was evicted, and if the response is that of a repeated write.
+	EvictedKey JSON
 
 	// Duplicate reports that the write was not applied, because an earlier attempt with the same identity was; see
 	// [Step], [WithIdempotencyKey] and [WithSequence]. That attempt may be one that a client has made for this call.

@@ -10,9 +10,13 @@ import (
 )
 
 // ErrQueueFull reports that a [Bounded] queue has no room for a new entry. [PriorityQueue.Push] fails with it only if no
-// entry can be evicted, and [PriorityQueue.Enqueue] whenever the queue is full. Such an error also matches
-// [ErrNotApplied].
+// entry can be evicted, and [PriorityQueue.Enqueue] whenever the queue is full. Both also fail with it while the dead letters
+// exceed the bound; see [JobPolicy].MaxFailed. Such an error also matches [ErrNotApplied].
 var ErrQueueFull = fault.ErrQueueFull
+
+// ErrDeadLetter reports that a unique job was not enqueued, because a dead letter has its key. The error names the key, and also
+// matches [ErrNotApplied]. [PriorityQueue.Retry] runs the dead letter again, and [PriorityQueue.Remove] frees its key.
+var ErrDeadLetter = fault.ErrDeadLetter
 
 // Reasons why a client cannot use a collection. The error of a call that was not sent also matches [ErrNotApplied].
 var (

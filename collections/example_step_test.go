@@ -38,16 +38,6 @@ func pay(ctx context.Context, accounts *collections.MapClient[string, Account], 
 	return err
 }
 
-// submit enqueues a payment, unless one with its id is in the queue or was completed within a day.
-func submit(ctx context.Context, payments *jobs.Queue[Payment], id string, p Payment) error {
-	_, exists, err := payments.Client().Get(ctx, id) // a unique job would replace a dead letter
-	if err != nil || exists {
-		return err
-	}
-	_, err = payments.Enqueue(ctx, p, jobs.UniqueFor(id, 24*time.Hour))
-	return err
-}
-
 // Each payment is retried once. The retry of the first finds too little money, but gets the outcome of its debit.
 func ExampleStep_payment() {
 	ctx, stop := context.WithCancel(context.Background())
@@ -59,7 +49,7 @@ func ExampleStep_payment() {
 	accounts := must(collections.NewMapClient[string, Account](net, "accounts"))
 	must(replica.Put(ctx, "ann", Account{Balance: 100}))
 	for _, id := range []string{"p1", "p1", "p2"} {
-		check(submit(ctx, payments, id, Payment{From: "ann", To: "bob", Amount: 70}))
+		must(payments.Enqueue(ctx, Payment{From: "ann", To: "bob", Amount: 70}, jobs.UniqueFor(id, 24*time.Hour)))
 	}
 
 	retried := make(map[string]bool)

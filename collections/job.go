@@ -154,7 +154,8 @@ type JobSpec[P cmp.Ordered, K comparable, V any] struct {
 	// Delay is how long the job waits before it is ready, on the group's clock. Zero or less means no delay.
 	Delay time.Duration
 
-	// Unique skips the job if a job with the same key is ready, delayed or taken. It still replaces a dead letter.
+	// Unique skips the job if a job with the same key is ready, delayed or taken. If a dead letter has the key, the call
+	// fails with [ErrDeadLetter].
 	Unique bool
 	// UniqueFor, if positive, implies Unique and also skips the job if a job with the same key was completed less than
 	// UniqueFor ago. The queue remembers a completed job's key for that job's own UniqueFor.
@@ -175,7 +176,7 @@ func jobRequests[P cmp.Ordered, K comparable, V any](jobs []JobSpec[P, K, V]) []
 // Outcome.Value is the number of jobs that were added or replaced; unique jobs that were skipped do not count.
 //
 // Unlike Push, Enqueue never evicts an entry. If a [Bounded] queue has no room for all jobs, it adds none of them and
-// fails with [ErrQueueFull].
+// fails with [ErrQueueFull]. If a unique job has the key of a dead letter, it adds none and fails with [ErrDeadLetter].
 //
 // After [ErrOutcomeUnknown], it is safe to repeat the call within the jobs' UniqueFor.
 func (q *PriorityQueue[P, K, V]) Enqueue(ctx context.Context, jobs ...JobSpec[P, K, V]) (Outcome[int], error) {
@@ -186,7 +187,7 @@ func (q *PriorityQueue[P, K, V]) Enqueue(ctx context.Context, jobs ...JobSpec[P,
 // conflict with the writes of other workers. A next job may have the key of the completed job.
 //
 // DoneAndEnqueue reports the errors of [Job.Done] and [PriorityQueue.Enqueue]. If the error wraps [ErrLost], no job
-// was enqueued. After [ErrQueueFull], the worker still holds the job.
+// was enqueued. After [ErrQueueFull] or [ErrDeadLetter], the worker still holds the job.
 func (j *Job[P, K, V]) DoneAndEnqueue(ctx context.Context, next ...JobSpec[P, K, V]) error {
 	return j.held.DoneAndEnqueue(ctx, jobRequests(next))
 }

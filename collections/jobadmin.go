@@ -79,7 +79,8 @@ type JobPolicy struct {
 	// FailedTTL is how long a dead letter is kept after its last attempt. By default there is no limit.
 	FailedTTL time.Duration
 	// MaxFailed is the number of dead letters that are kept; the oldest are removed first, and counted in
-	// [JobStats].Dropped. The default is the capacity of a [Bounded] queue, and no limit otherwise.
+	// [JobStats].Dropped. By default none are removed, and a [Bounded] queue rejects new jobs with [ErrQueueFull] while it has
+	// more dead letters than its bound.
 	MaxFailed int
 
 	// ResultTTL is how long the queue keeps the status and the result of a completed job; see [PriorityQueue.Wait]. By default

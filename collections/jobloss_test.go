@@ -46,6 +46,20 @@ func TestUniqueScheduleKeepsDeadLetters(t *testing.T) {
 	})
 }
 
+// A dead letter whose key is not a string cannot be moved aside.
+func TestDeadLetterBlocksUniqueSchedule(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		ctx, q := t.Context(), must(collections.NewPriorityQueue[int, int, int](net.Node(0), "q"))
+		checkNoError(t, q.SetSchedule(ctx, collections.ScheduleSpec{Name: "s", Every: time.Second}, collections.JobSpec[int, int, int]{Unique: true}))
+		checkNoError(t, must(q.Take(ctx, time.Hour)).Fail(ctx, collections.Permanent(errors.New("broken"))))
+		time.Sleep(5 * time.Second)
+		expect(t, "1 1")(q.Status().Jobs.Failed, net.Node(0).Status().Groups[0].Collection.Jobs.BlockedSchedules)
+		must(q.PurgeFailed(ctx))
+		must(q.Take(ctx, time.Hour))
+	})
+}
+
 func TestBlockedScheduleIsReported(t *testing.T) {
 	t.Parallel()
 	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {

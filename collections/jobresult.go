@@ -19,7 +19,8 @@ const MaxResultSize = 256 << 10
 const _ = uint(replica.MaxResultSize-MaxResultSize) + uint(MaxResultSize-replica.MaxResultSize) // the limits must be equal
 
 var (
-	// ErrJobFailed reports that the job of a [PriorityQueue.Wait] is a dead letter. The error's text has the job's last error.
+	// ErrJobFailed reports that the job of a [PriorityQueue.Wait] is a dead letter, or that a job has become one because its
+	// result cannot be stored. The error's text has the job's last error.
 	ErrJobFailed = fault.ErrJobFailed
 
 	// ErrJobUnknown reports that a queue has neither a job nor a result for a key. The job was never enqueued, was removed, or
@@ -46,13 +47,14 @@ type JobStatus struct {
 // The value is encoded with encoding/json. SetResult does nothing unless the queue's [JobPolicy] had a ResultTTL when the job was
 // claimed.
 //
-// If the value cannot be encoded or exceeds [MaxResultSize], the error is [Permanent]. A handler can therefore end with
+// If the value cannot be encoded or exceeds [MaxResultSize], the error is [Permanent]. Unless a later call succeeds, the job
+// then becomes a dead letter instead of being completed, and Done fails with [ErrJobFailed]. A handler can end with
 //
 //	return job.SetResult(receipt)
 func (j *Job[P, K, V]) SetResult(result any) error { return j.held.SetResult(result) }
 
 // CompleteLeaseWith is [Job.SetResult] and [Job.DoneAndEnqueue] for a detached lease; see [PriorityQueue.ExtendLease]. The result
-// may be nil. If it is invalid or exceeds [MaxResultSize], the job is not completed.
+// may be nil. If it is invalid or exceeds [MaxResultSize], the job becomes a dead letter, and the error wraps [ErrJobFailed].
 func (q *PriorityQueue[P, K, V]) CompleteLeaseWith(ctx context.Context, token LeaseToken, result json.RawMessage, next ...JobSpec[P, K, V]) error {
 	return q.jobs.CompleteLease(ctx, string(token), result, jobRequests(next))
 }

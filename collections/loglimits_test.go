@@ -48,6 +48,7 @@ func TestBoundedQueueCountsDroppedDeadLetters(t *testing.T) {
 		ctx := t.Context()
 		q := must(collections.NewPriorityQueue[int, int, int](net.Node(0), "q", collections.Bounded(2)))
 		defer q.Close()
+		must(q.SetPolicy(ctx, collections.JobPolicy{MaxFailed: 2}))
 		for i := range 5 {
 			must(q.Enqueue(ctx, collections.JobSpec[int, int, int]{Key: i}))
 			checkNoError(t, must(q.Take(ctx, time.Hour)).Fail(ctx, collections.Permanent(errors.New("invalid"))))

@@ -214,8 +214,8 @@ func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], er
 }
 
 // SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from a queue's: an item
-// becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
-// Older dead letters are dropped, and count as [Progress].Lost; but see [StopAtDeadLetter].
+// becomes a dead letter after 20 attempts, and without a MaxFailed the group delivers no items while it has more than 10,000 dead
+// letters. MaxFailed is at most 100,000, and the dead letters that it drops count as [Progress].Lost. See also [StopAtDeadLetter].
 func (w workersOps) SetPolicy(ctx context.Context, p JobPolicy) error {
 	return w.group.SetPolicy(ctx, collectionadmin.JobPolicy(p))
 }

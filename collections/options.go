@@ -201,9 +201,8 @@ func WithGroup(opts ...groups.Option) Option {
 // Bounded limits a [PriorityQueue] or a [Vec] to n entries. The first writer's limit applies, and Status reports if
 // this handle requested a different limit.
 //
-// A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
-// [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs do not count toward the limit; see
-// docs/reference/jobs.md.
+// On a full queue, [PriorityQueue.Enqueue] fails, and [PriorityQueue.Push] evicts the newest waiting entry of the lowest priority.
+// Dead letters count separately: the queue rejects new jobs while it has more than n of them; see [JobPolicy].MaxFailed.
 //
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
 // front.

@@ -139,8 +139,9 @@ func decodeQueueChange[P cmp.Ordered, K comparable, V any](e *engine.Event) (Cha
 // Push adds an entry, or replaces the priority and value of an existing key. Outcome.Value is the previous value, and
 // OK reports whether the key existed.
 //
-// If a [Bounded] queue is full and does not keep the new entry, Outcome.Evicted is set. If all entries of the full
-// queue are taken or failed jobs, Push also fails with [ErrQueueFull].
+// A full [Bounded] queue keeps its best entries: it evicts the newest waiting entry of the lowest priority, whose key is in
+// Outcome.EvictedKey. Outcome.Evicted is set if it does not keep the new entry. If all entries of the full queue are taken or
+// failed jobs, Push also fails with [ErrQueueFull]. [PriorityQueue.Enqueue] never evicts an entry.
 func (q *PriorityQueue[P, K, V]) Push(ctx context.Context, priority P, key K, value V) (Outcome[V], error) {
 	return q.push(ctx, engine.Request{Act: replica.Push, Priority: &priority, Key: &key, Value: &value})
 }
@@ -240,6 +241,8 @@ func (q *PriorityQueue[P, K, V]) Clear(ctx context.Context) (Outcome[int], error
 // Import adds the elements written by Export; see [Map.Import]. Failed jobs stay failed, and delayed jobs keep their
 // due time. A taken job is delayed until its lease expires. Attempt counts are not imported: a failed job has one
 // attempt, and other jobs have none.
+//
+// Import evicts nothing. If a [Bounded] queue has no room for a batch, Import fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return counted(q.core.ImportLines(ctx, r))
 }

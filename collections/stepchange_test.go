@@ -173,7 +173,7 @@ func TestStepWarnings(t *testing.T) {
 		w.runJobs(func(context.Context, *jobs.Job[int]) error { return jobs.Permanent(errStepCrash) })
 		checkNoError(w.T, replica.Export(w.Context(), io.Discard))
 		enqueue()
-		want("will repeat the steps", 0)
+		want("steps", 0)
 
 		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
 			_, err := w.sums.Add(collections.Step(ctx, "pay"), strings.Repeat("a", j.Attempt()), 1)
@@ -188,7 +188,7 @@ func TestStepWarnings(t *testing.T) {
 		want("an imported dead letter will repeat the steps", 3) // by the member and by the client
 		enqueue()
 		enqueue()
-		want("a new job has replaced a dead letter", 1)
+		want("an attempted job was removed or replaced", 1)
 	})
 }
 

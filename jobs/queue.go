@@ -62,6 +62,7 @@ func Connect[T any](net *mosaik.Network, name string, opts ...collections.Option
 
 // Enqueue adds a job and returns its key, which is random unless an option sets it. If a [collections.Bounded] queue is
 // full, Enqueue fails with [collections.ErrQueueFull]. It is not an error if a unique job is skipped; see [Queue.TryEnqueue].
+// If a dead letter has the key of a unique job, Enqueue fails with [collections.ErrDeadLetter].
 //
 // Enqueue also returns the key with an error. After [collections.ErrOutcomeUnknown], it is safe to repeat a call that has
 // [UniqueFor]. With a [collections.Step], the default key is the same in all retries. If ctx has another identity, such as an

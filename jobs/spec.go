@@ -41,11 +41,11 @@ type enqueueOptions struct {
 }
 
 // Key sets the key of the job. The job replaces an existing job with this key, and cancels its handler if it is running.
-// It repeats each [collections.Step] of the replaced job; [UniqueFor] avoids that unless the job is a dead letter.
+// It repeats each [collections.Step] of the replaced job; [UniqueFor] avoids that.
 func Key(key string) EnqueueOption { return func(o *enqueueOptions) { o.key = key } }
 
-// Unique sets the key of the job, and skips the job if one with this key is ready, delayed or running. It still replaces a
-// dead letter.
+// Unique sets the key of the job, and skips the job if one with this key is ready, delayed or running. If a dead letter
+// has the key, the call fails with [collections.ErrDeadLetter].
 func Unique(key string) EnqueueOption { return UniqueFor(key, 0) }
 
 // UniqueFor is like [Unique], and also skips the job if one with this key and option was completed less than d ago.

@@ -321,6 +321,8 @@ const (
 	CodeSourcesNearLimit Code = "sources-near-limit"
 	// CodeDeadLettersDropped means that a queue has dropped dead letters because it had too many.
 	CodeDeadLettersDropped Code = "dead-letters-dropped"
+	// CodeQueueBlocked means that a bounded queue accepts no jobs, because it has more dead letters than its bound.
+	CodeQueueBlocked Code = "queue-blocked"
 	// CodeHandlerOverdue means that a handler in a worker pool of the node is still running after its timeout.
 	CodeHandlerOverdue Code = "handler-overdue"
 	// CodeOnlyDuplicates means that all writes of a cursor's reader on the node to some collection have been duplicates.

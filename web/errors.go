@@ -72,7 +72,7 @@ type effect string
 
 const (
 	effectNone    effect = "none"    // The request had no effect and never will.
-	effectApplied effect = "applied" // A function ran and returned the error, or an earlier attempt was applied.
+	effectApplied effect = "applied" // A function ran and returned the error, an earlier attempt was applied, or a job has failed.
 	effectUnknown effect = "unknown" // The request may have taken effect, or may still do so.
 )
 
@@ -165,6 +165,9 @@ func toProblem(err error) *problem {
 	if errors.Is(err, groups.ErrOutcomeUnknown) {
 		p.Effect = effectUnknown
 	}
+	if errors.Is(err, collections.ErrJobFailed) { // A completion has made a dead letter.
+		p.Effect, p.final = effectApplied, true
+	}
 	if e, ok := errors.AsType[*codec.FieldError](err); ok {
 		p.Message, p.Field = e.Error(), e.Field
 	}
@@ -196,6 +199,8 @@ func codeOf(err error) functions.Code {
 		return functions.FailedPrecondition
 	case isAny(groups.ErrAccessMismatch, collections.ErrAccessDenied):
 		return functions.PermissionDenied
+	case isAny(collections.ErrDeadLetter):
+		return functions.AlreadyExists
 	case isAny(collections.ErrLost, collections.ErrListingAborted):
 		return functions.Aborted
 	case isAny(collections.ErrQueueFull, groups.ErrOverloaded):

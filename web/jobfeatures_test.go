@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
@@ -23,7 +22,6 @@ func TestResultsAndNextJobs(t *testing.T) {
 		if !j.KeepsResult {
 			t.Error("the job does not announce that its result is kept")
 		}
-		c.want(413, "result", "POST", path+"/complete", `{"result":"`+strings.Repeat("x", collections.MaxResultSize)+`"}`)
 		c.want(400, "next[0]", "POST", path+"/complete", `{"next":[{"value":"y"}]}`)
 		c.want(200, `"ok":true`, "POST", path+"/complete", `{"result":{"n":1},"next":[{"key":"b","value":"y"}]}`)
 		c.want(409, "aborted", "POST", path+"/complete", `{"next":[{"key":"c","value":"y"}]}`)

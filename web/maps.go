@@ -16,6 +16,8 @@ type outcome struct {
 	OK      bool                `json:"ok"`
 	Version collections.Version `json:"version"`
 	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
+	// EvictedKey is the key of the entry that a full queue has evicted.
+	EvictedKey json.RawMessage `json:"evicted_key,omitempty"`
 	// Duplicate is set if an earlier write with the same step was applied instead.
 	Duplicate bool `json:"duplicate,omitempty"`
 }
@@ -25,7 +27,7 @@ func writeResponse(o collections.Outcome[collections.JSON], err error) (response
 	if err != nil {
 		return response{}, err
 	}
-	return response{value: outcome{Value: rawJSON(o.Value), OK: o.OK, Version: o.Version, Evicted: o.Evicted}}, nil
+	return response{value: outcome{Value: rawJSON(o.Value), OK: o.OK, Version: o.Version, Evicted: o.Evicted, EvictedKey: json.RawMessage(o.EvictedKey)}}, nil
 }
 
 // countResponse converts the result of a bulk write to a response.

@@ -46,6 +46,7 @@ type jobs struct {
 var (
 	priorityParam = param{"priority", stringParam, "Entries with a higher priority are dequeued first. The default is 0."}
 	delayParam    = param{"delay", durationParam, "Delay before the entry becomes ready."}
+	evictParam    = param{"evict", boolParam, "If a bounded queue is full, evict its newest waiting entry of the lowest priority instead of failing."}
 )
 
 var jobStates = []collections.JobState{collections.JobReady, collections.JobDelayed, collections.JobTaken, collections.JobFailed}
@@ -57,12 +58,12 @@ func queueRoutes() []*route {
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
 			params: []param{{"after", cursorParam, "The cursor field of the previous page, or a number of entries to skip."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{},
-			params: []param{priorityParam, delayParam, timeoutParam}},
+			params: []param{priorityParam, delayParam, evictParam, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonQueue], response: anyValue{}, params: []param{strongParam, timeoutParam}},
 		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, access: scope.Produce, request: anyValue{}, response: outcome{}, conditional: true,
 			params: []param{
-				priorityParam, delayParam, timeoutParam,
-				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added."},
+				priorityParam, delayParam, evictParam, timeoutParam,
+				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added. Fail with 409 if a dead letter has the key."},
 				{"unique_for", durationParam, "Like unique, and also skip the entry if a job with its key was completed within this time."},
 			}},
 		{method: "DELETE", path: "api/queues/{name}/{key}", summary: "Remove an entry", serve: removeQueued, response: outcome{}, conditional: true, params: wait},
@@ -151,12 +152,12 @@ func pushEntry(ctx context.Context, c *call) (response, error) {
 	return pushInScope(ctx, c, c.pathParams[keyParam])
 }
 
-// pushInScope is like push, and omits the replaced entry unless the client may read the queue. Even the response for a new key can
+// pushInScope is like push, and omits the replaced entry and the evicted key unless the client may read the queue. Even the response for a new key can
 // have one, because a repetition gets the outcome of the first write.
 func pushInScope(ctx context.Context, c *call, keyText string) (response, error) {
 	res, err := c.push(ctx, keyText)
 	if o, ok := res.value.(outcome); ok && !scopesOf(c.http).Allows(scope.Read, queueKind.Name, c.collection.key.name) {
-		o.Value = nil // The replaced entry may belong to another producer.
+		o.Value, o.EvictedKey = nil, nil // They may belong to another producer.
 		res.value = o
 	}
 	return res, err
@@ -176,17 +177,21 @@ func (c *call) push(ctx context.Context, keyText string) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	q := handleOf[*jsonQueue](c)
+	q, evict := handleOf[*jsonQueue](c), queryParam(c.params, evictParam.name, false)
 	uniqueFor, hasUniqueFor := c.params["unique_for"].(time.Duration)
 	if queryParam(c.params, "unique", hasUniqueFor) || uniqueFor > 0 {
 		if err := c.rejectConditions(); err != nil {
 			return response{}, err
+		}
+		if evict {
+			return response{}, invalidf(evictParam.name, "a unique job cannot evict another entry")
 		}
 		o, err := q.Enqueue(ctx, collections.JobSpec[collections.JSON, collections.JSON, collections.JSON]{
 			Priority: priority, Key: key, Value: value, Delay: c.params.delay(), Unique: true, UniqueFor: uniqueFor,
 		})
 		return response{value: outcome{OK: o.OK, Version: o.Version}}, err
 	}
+	ctx = clientopt.WithEviction(ctx, evict)
 	return c.conditionalWrite(ctx, &writeOp{
 		key: key, load: func() (collections.JSON, bool, error) { return q.Get(ctx, key) },
 		always:   func() (writeResult, error) { return q.PushAfter(ctx, c.params.delay(), priority, key, value) },

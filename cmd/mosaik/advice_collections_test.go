@@ -97,6 +97,17 @@ func followDeadLettersDropped(s *site) {
 	s.until("three dead letters", func() bool { return q.Status().Jobs.Failed == 3 })
 }
 
+func followQueueBlocked(s *site) {
+	q := s.mails(collections.JobPolicy{MaxAttempts: 1}, collections.Bounded(1))
+	for key := range 2 {
+		s.check(nil, s.takeMail(q, key).Fail(s.Context(), errNoRoute))
+	}
+	s.await(status.CodeQueueBlocked)
+	s.run("", "queue retry-failed NETWORK mails")
+	s.awaitEnd(status.CodeQueueBlocked)
+	s.run("", "queue purge-failed NETWORK mails")
+}
+
 func followScheduleBlocked(s *site) {
 	q := s.mails(collections.JobPolicy{MaxAttempts: 1}, collections.Bounded(1))
 	job := s.takeMail(q, 0)

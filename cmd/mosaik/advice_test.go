@@ -42,6 +42,7 @@ var adviceScenarios = map[status.Code]adviceScenario{
 	status.CodeQueueNotDraining:   {run: followQueueNotDraining},
 	status.CodeDeadLetters:        {run: followDeadLetters},
 	status.CodeDeadLettersDropped: {run: followDeadLettersDropped},
+	status.CodeQueueBlocked:       {run: followQueueBlocked},
 	status.CodeScheduleBlocked:    {run: followScheduleBlocked},
 	status.CodeResultsDropped:     {run: followResultsDropped},
 	status.CodeLogConsumerBehind:  {run: followLogConsumerBehind},

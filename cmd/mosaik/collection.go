@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // collectionCommands returns one command for each kind of collection.
@@ -74,10 +75,10 @@ with a dash.`, k.Name),
 		return k.Get(cmd.Context(), c, args)
 	})
 	var ttl time.Duration
-	var jsonValues bool
+	var jsonValues, evict bool
 	put := addSubcommand(joinNonEmpty("put", name, k.PutArgs), k.PutHelp, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		c.JSONValues = jsonValues
-		return k.Put(cmd.Context(), c, args, ttl)
+		return k.Put(clientopt.WithEviction(cmd.Context(), evict), c, args, ttl)
 	})
 	if k.CanExpire {
 		put.Flags().DurationVar(&ttl, "ttl", 0, "time to live of the element; by default it does not expire")
@@ -115,7 +116,7 @@ with a dash.`, k.Name),
 			return err
 		}
 		c.JSONValues = jsonValues
-		added, existing, err := k.Import(cmd.Context(), c, fields)
+		added, existing, err := k.Import(clientopt.WithEviction(cmd.Context(), evict), c, fields)
 		if err == nil || added > 0 {
 			text := humanize.Count(added, "element") + " added"
 			if existing > 0 {
@@ -126,6 +127,11 @@ with a dash.`, k.Name),
 		return err
 	})
 	recordFlags.add(importCmd, k)
+	if k.Name == "queue" {
+		for _, cmd := range []*cobra.Command{put, importCmd} {
+			cmd.Flags().BoolVar(&evict, "evict", false, "if a bounded queue is full, evict its newest waiting entries of the lowest priority instead of failing")
+		}
+	}
 	if k.Name != "set" {
 		for _, cmd := range []*cobra.Command{put, importCmd} {
 			cmd.Flags().BoolVar(&jsonValues, "json-values", false, "if the collection has no types yet, let its values be any JSON instead of strings")

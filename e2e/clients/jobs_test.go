@@ -9,6 +9,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/web"
 )
 
 // manage gives the queue a backoff of an hour.
@@ -97,6 +100,16 @@ func TestReplacementStartsAfterWorkerStops(t *testing.T) {
 		}
 		script.Send("stop")
 		script.Expect("^first 1 managed $")
+	})
+}
+
+func TestBoundedQueue(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for a timeout")
+	eachClient(t, func(t *testing.T, c client) {
+		gateway := testnet.Loopback(t, 1).Node(0)
+		q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](gateway, "mails", collections.Bounded(1)))
+		check(t, q.When().Online(t.Context()))
+		proctest.Start(t, c.command(t, serve(t, web.Handler(gateway)), "bounded")).Expect("^ok$")
 	})
 }
 

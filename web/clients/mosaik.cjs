@@ -4843,17 +4843,22 @@ async function completionBody(grant, next, result) {
   return body;
 }
 
+/** Whether the error of a completion without next jobs means that its result cannot be stored. @param {MosaikError} e */
+const rejectsResult = (e) => e.status === 413 || hasCode(e, "invalid_argument");
+
 /**
  * Complete a job with a result and the next jobs. If the server rejects that, report a failed attempt and throw.
- * @param {Claim} claim @param {unknown} body @param {Trace} [trace] the trace context of the next jobs
+ * @param {Claim} claim @param {{next: unknown[], result: unknown}} body @param {Trace} [trace] the trace context of the next jobs
  */
 async function completeJob(claim, body, trace) {
   await claim.stopRenewing();
   try {
     await claim.ask("complete", { body, headers: traceHeaders(trace) });
   } catch (e) {
-    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable"))
-      await failJob(claim, e.status === 413 ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
+    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable")) {
+      const unstorable = e.status === 413 || (body.next.length === 0 && rejectsResult(e));
+      await failJob(claim, unstorable ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
+    }
     throw e;
   }
 }
@@ -4873,13 +4878,13 @@ function keptResult(grant, result) {
 }
 
 /**
- * Complete a job with the value of keptResult. A result that is too large makes it a dead letter.
+ * Complete a job with the value of keptResult. A result that cannot be stored makes it a dead letter.
  * @param {Claim} claim @param {any} grant @param {unknown} result
  */
 async function succeedJob(claim, grant, result) {
   if (result === undefined) return claim.ask("done");
   await completeJob(claim, { next: [], result }).catch((e) => {
-    if (e.status !== 413) throw e;
+    if (!rejectsResult(e)) throw e;
     logFailure(`the job ${plainText(grant.key)}`, e);
   });
 }
@@ -5268,19 +5273,23 @@ async function awaitResult(transport, path, key, timeout, signal) {
 class Queue extends Collection {
   /**
    * Add a job and return its key, which is random by default. A job with the same key is replaced.
-   * A full bounded queue evicts a waiting job without an error, possibly this one. pushUnique fails instead.
-   * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+   * If a bounded queue is full, wait for room until the timeout, and then throw the code resource_exhausted. With evict,
+   * the queue instead drops its newest waiting job of the lowest priority, which may be this one.
+   * @param {T} value @param {PushOptions & {key?: any, evict?: boolean}} [options] @returns {Promise<any>}
    */
-  async push(value, { key, ...options } = {}) {
+  async push(value, { key, evict = false, ...options } = {}) {
+    const optional = evict ? { evict } : {}; // A server without this parameter always evicts.
     if (key === undefined) {
-      return (await this._transport.ask({ method: "POST", path: this._path, ...pushRequest(value, options, {}) })).key;
+      const request = { method: "POST", path: this._path, optional, ...pushRequest(value, options, {}) };
+      return (await this._transport.ask(request)).key;
     }
-    await this._write("PUT", "", pushRequest(value, options, { key }));
+    await this._write("PUT", "", { ...pushRequest(value, options, { key }), optional });
     return key;
   }
 
   /**
    * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
+   * If a dead letter has the key, throw the code already_exists.
    * @param {T} value @param {PushOptions & {key: any, uniqueFor?: number}} options
    */
   async pushUnique(value, { key, uniqueFor = 0, ...options }) {

@@ -1305,14 +1305,17 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     constructor(transport: Transport, kind: string, name: string);
     /**
      * Add a job and return its key, which is random by default. A job with the same key is replaced.
-     * A full bounded queue evicts a waiting job without an error, possibly this one. pushUnique fails instead.
-     * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+     * If a bounded queue is full, wait for room until the timeout, and then throw the code resource_exhausted. With evict,
+     * the queue instead drops its newest waiting job of the lowest priority, which may be this one.
+     * @param {T} value @param {PushOptions & {key?: any, evict?: boolean}} [options] @returns {Promise<any>}
      */
-    push(value: T, { key, ...options }?: PushOptions & {
+    push(value: T, { key, evict, ...options }?: PushOptions & {
         key?: any;
+        evict?: boolean;
     }): Promise<any>;
     /**
      * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
+     * If a dead letter has the key, throw the code already_exists.
      * @param {T} value @param {PushOptions & {key: any, uniqueFor?: number}} options
      */
     pushUnique(value: T, { key, uniqueFor, ...options }: PushOptions & {

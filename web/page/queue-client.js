@@ -188,7 +188,7 @@ export class QueueClient extends ApiClient {
 
 	/** @param {string} value */
 	enqueue(value) {
-		return this.act("POST", "", (o) => (o.evicted ? "The queue is full, and has not kept the job." : `Enqueued the job ${o.key}.`), value);
+		return this.act("POST", "", (o) => `Enqueued the job ${o.key}.`, value);
 	}
 
 	/**

@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
@@ -73,10 +72,10 @@ func (cl *Client) PushIf(ctx context.Context, old any, r engine.Request, value a
 	case err != nil:
 		return out, err
 	case res.Problem == replica.QueueFull:
-		return engine.Outcome{Evicted: true}, fault.NotApplied(fault.ErrQueueFull)
+		return engine.Outcome{Evicted: true}, cl.RejectPush(ctx)
 	}
 	cl.DecodeResult(res, value)
-	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted(), Duplicate: res.Replayed}, nil
+	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted(), EvictedKey: cl.EvictedKey(res), Duplicate: res.Replayed}, nil
 }
 
 // WriteAtIf implements Handle. The rows of a list have no keys to check, so the command requires that the whole list is

@@ -173,9 +173,10 @@ func (c *Collection) TxnOf(ctx context.Context) Transaction {
 
 // Outcome is the result of a write; see the type of package collections. Value is a number of rows, if the write counts them.
 type Outcome struct {
-	Value     int
-	OK        bool
-	Version   groups.Index
-	Evicted   bool
-	Duplicate bool
+	Value      int
+	OK         bool
+	Version    groups.Index
+	Evicted    bool
+	EvictedKey string
+	Duplicate  bool
 }

@@ -124,7 +124,7 @@ func eachBatch(batches []batch) iter.Seq2[batch, error] {
 
 // applyBatches executes batches until the first error, and returns the outcome that writeBatches describes.
 func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, error], countChanged bool) (_ Outcome, err error) {
-	version, sum, evicted, duplicate := c.Backend.Version(), 0, false, false
+	version, sum, evicted, evictedKey, duplicate := c.Backend.Version(), 0, false, "", false
 	for b, readErr := range batches {
 		if readErr != nil {
 			err = readErr
@@ -134,8 +134,9 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 		var v groups.Index
 		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {
 			if a, v, err = c.applyPushes(ctx, b.ops, b.identity); err == nil && a.Problem == replica.QueueFull {
-				evicted, err = true, c.Reject(fault.ErrQueueFull)
+				evicted, err = true, c.RejectPush(ctx)
 			}
+			evictedKey = cmp.Or(c.EvictedKey(a), evictedKey)
 		} else {
 			cmd := c.Command(b.ops...)
 			cmd.Identity = b.identity
@@ -152,6 +153,6 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 		version, evicted, duplicate = v, evicted || a.Evicted(), a.Replayed
 	}
 	out := CountOutcome(sum, version, duplicate)
-	out.Evicted = evicted
+	out.Evicted, out.EvictedKey = evicted, evictedKey
 	return out, err
 }

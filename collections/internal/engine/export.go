@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // exportHeader is the first line of an export, and exportTrailer is the last line.
@@ -128,7 +129,7 @@ func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, err
 	if err != nil {
 		return Outcome{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
 	}
-	return c.writeSpooled(ctx, ops, start)
+	return c.writeSpooled(clientopt.WithEviction(ctx, clientopt.Evicts(ctx, false)), ops, start)
 }
 
 // parseExport reads an export and appends the operations that add its elements to ops. start is the group's time.

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
@@ -145,6 +146,9 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 	}
 	cmd.Identity = id.Identity(&cmd, 0)
 	cmd.Identity.SetStepMethod(method)
+	if c.Kind.Prioritized && !clientopt.Evicts(ctx, true) {
+		cmd.PreventEviction()
+	}
 	if cmd.Identity != nil && cmd.Identity.Item == nil { // such a failure must not be recorded
 		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
 		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
@@ -235,10 +239,26 @@ func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcom
 		return out, err
 	}
 	if a.Problem == replica.QueueFull {
-		return Outcome{Evicted: true}, c.Reject(fault.ErrQueueFull)
+		return Outcome{Evicted: true}, c.RejectPush(ctx)
 	}
 	c.DecodeResult(a, value)
-	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), Duplicate: a.Replayed}, nil
+	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), EvictedKey: c.EvictedKey(a), Duplicate: a.Replayed}, nil
+}
+
+// RejectPush returns the error of a push with the problem replica.QueueFull.
+func (c *Collection) RejectPush(ctx context.Context) error {
+	if clientopt.Evicts(ctx, true) {
+		return c.Reject(fault.ErrQueueFull)
+	}
+	return c.Reject(fault.ErrNoRoom)
+}
+
+// EvictedKey returns the JSON of the last key that pushes have evicted, or an empty string.
+func (c *Collection) EvictedKey(pushed *exchange.Reply) string {
+	if pushed.Problem != replica.None || pushed.Key == "" {
+		return ""
+	}
+	return coding.KeyAsJSON(c.Types.Current.Load().Row.Key)(pushed.Key)
 }
 
 // applyPushes executes Push and Schedule operations as one command. The result is never nil.
@@ -249,6 +269,9 @@ func (c *Collection) applyPushes(ctx context.Context, ops []replica.Op, identity
 	}
 	cmd := c.Command(ops...)
 	cmd.Identity = identity
+	if !clientopt.Evicts(ctx, true) {
+		cmd.PreventEviction()
+	}
 	return c.Apply(ctx, cmd)
 }
 

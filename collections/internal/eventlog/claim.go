@@ -109,7 +109,7 @@ func (w *workers) create(ctx context.Context, at logread.Position) (fresh bool, 
 	if w.options.StopsKeys {
 		open = replica.StoppingKeys(open)
 	}
-	switch res, err := l.execute(ctx, open); {
+	switch res, err := w.executeOpen(ctx, open); {
 	case err != nil:
 		return false, fault.AsNotApplied(err)
 	case res.Problem == replica.QueueFull:

@@ -30,11 +30,43 @@ func (w *workers) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) er
 	if err != nil {
 		return fault.Rejected(err)
 	}
+	switch p.MaxFailed {
+	case 0:
+		resolved.MaxFailed = replica.KeepFailedItems
+	case replica.KeepFailedItems: // the caller means a limit
+		resolved.MaxFailed++
+	}
 	if _, err := w.create(ctx, w.options.Start); err != nil {
 		return err
 	}
 	_, err = w.Administer(ctx, replica.SetPolicyOp(resolved), 0)
 	return err
+}
+
+// executeOpen executes an OpenWorkers. If that creates the group, the same command makes the group keep its dead letters.
+//
+// No condition requires that a group is missing. Instead, concurrent creators use the same idempotency key, so that a late one cannot
+// replace a policy that was set meanwhile. A deleted group with the same name may have used up some keys.
+func (w *workers) executeOpen(ctx context.Context, open replica.Op) (*exchange.Reply, error) {
+	l, policy := w.log, replica.DefaultPolicy
+	policy.MaxFailed = replica.KeepFailedItems
+	keep := replica.SetPolicyOp(policy)
+	keep.Key = replica.Text(replica.JobKey(w.name, 0))
+	for generation := uint64(0); ; generation++ {
+		x := &exchange.LogAwaitJobs{Name: w.name, Strong: true}
+		if err := l.call(ctx, x, exchange.CallRead); err != nil {
+			return nil, err
+		}
+		if !x.Missing {
+			return l.execute(ctx, open)
+		}
+		cmd := replica.NewCommand(0, open, keep)
+		cmd.Identity = &replica.Identity{Mode: replica.ByKey, ID: replica.NewRecordID(replica.ByKey, "\x00workers "+w.name, generation)}
+		res, _, err := l.coll.Apply(ctx, cmd)
+		if err != nil || !res.Replayed {
+			return res, err
+		}
+	}
 }
 
 // Administer executes an operation of queues on the group, or on its job with an offset.

@@ -18,6 +18,7 @@ import (
 var (
 	ErrAlreadyFinished   = fmt.Errorf("%w: the job or item was finished before, and the outcomes of its steps are gone", groups.ErrNotApplied)
 	ErrBatchOverlap      = fmt.Errorf("%w: the collection has accepted only a part of the batch; split it", groups.ErrNotApplied)
+	ErrDeadLetter        = errors.New("a unique job has the key of a dead letter")
 	ErrHistoryChanged    = errors.New("collections: the log has another history than the reader has seen")
 	ErrJobFailed         = errors.New("the job has failed")
 	ErrJobUnknown        = errors.New("the queue has no job and no result with this key")
@@ -93,12 +94,18 @@ func FieldLoss(cause error) error {
 }
 
 // ErrNoRoom is the ErrQueueFull of an Enqueue, which also fails if the queue is full of waiting jobs.
-var ErrNoRoom error = noRoomError{}
+var ErrNoRoom error = NoRoom("the queue is full and has no room for the jobs")
 
-type noRoomError struct{}
+// NoRoom is an ErrQueueFull with its own text.
+type NoRoom string
 
-func (noRoomError) Error() string        { return "the queue has no room for the jobs" }
-func (noRoomError) Is(target error) bool { return errors.Is(ErrQueueFull, target) }
+func (e NoRoom) Error() string      { return string(e) }
+func (NoRoom) Is(target error) bool { return errors.Is(ErrQueueFull, target) }
+
+// DeadLetter returns the ErrDeadLetter for a key.
+func DeadLetter(key string) error {
+	return fmt.Errorf("%w: retry or remove the job %q", ErrDeadLetter, key)
+}
 
 // DeduplicationError returns the error for a result that deduplication has produced, or nil if there is none.
 func DeduplicationError(res *replica.Result) error {

@@ -55,6 +55,9 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 		a.err = fault.ErrLost
 	} else {
 		err := callHandler(j.attempt.Context(handlerCtx), handler)
+		if err == nil {
+			err = j.resultError()
+		}
 		reused := j.attempt.Steps.End()
 		a.err = withReuse(err, reused)
 		a.claim = keeper.stop()

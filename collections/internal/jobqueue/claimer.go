@@ -253,7 +253,7 @@ func (c *Claimer) sendBy(ctx context.Context, deadline time.Time, ops []replica.
 // send executes a command whose first operation refers to a job of this handle. It fails with ErrLost if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *Claimer) send(ctx context.Context, ops ...replica.Op) error {
-	res, _, err := c.Collection.Apply(ctx, c.Collection.Command(ops...))
+	res, _, err := c.apply(ctx, c.Collection.Command(ops...))
 	if err != nil {
 		return err
 	}

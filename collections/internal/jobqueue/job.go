@@ -28,9 +28,9 @@ type ClaimedJob struct {
 
 	running engine.RunningJob
 	attempt engine.Attempt
-	// keepsResult reports whether the queue kept results at the time of the claim. result is nil until SetResult has set one.
+	// keepsResult reports whether the queue kept results at the time of the claim. result is nil until SetResult is called.
 	keepsResult bool
-	result      atomic.Pointer[string]
+	result      atomic.Pointer[jobResult]
 
 	// extendSem serializes calls of Extend, because concurrent responses would not show which extension was applied
 	// last.
@@ -145,7 +145,7 @@ func (j *ClaimedJob) remaining() (time.Duration, <-chan struct{}) {
 
 // Done implements Job.
 func (j *ClaimedJob) Done(ctx context.Context) error {
-	return j.settle(ctx, j.completeOp())
+	return j.complete(ctx, j.completeOp())
 }
 
 // Return implements Job.
@@ -316,7 +316,7 @@ func (w jobWriter) ApplyToLease(ctx context.Context, token string, op func(repli
 	var a *exchange.Reply
 	switch err = w.verifyJobLease(ctx, credential); {
 	case err == nil:
-		a, _, err = w.Collection.Apply(ctx, cmd)
+		a, _, err = w.apply(ctx, cmd)
 	case errors.Is(err, fault.ErrLost):
 		a, _, err = w.Collection.RecordedOr(ctx, cmd.Identity, err)
 	}

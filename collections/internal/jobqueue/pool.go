@@ -232,12 +232,12 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		res, _, err := c.Apply(ctx, c.Command(ops...))
+		res, err := s.claimer.applyTick(ctx, c.Command(ops...))
 		if res.Problem == replica.QueueFull {
 			err = fault.ErrNoRoom
 		}
 		switch {
-		case errors.Is(err, fault.ErrQueueFull), errors.Is(err, fault.ErrQuotaExceeded), fault.IsFull(err):
+		case errors.Is(err, fault.ErrQueueFull), errors.Is(err, fault.ErrQuotaExceeded), errors.Is(err, fault.ErrDeadLetter), fault.IsFull(err):
 			if !s.blocked {
 				s.claimer.Logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
 			}

@@ -15,25 +15,58 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
+// jobResult is an encoded result, or the permanent error for a result that cannot be stored.
+type jobResult struct {
+	encoded string
+	err     error
+}
+
 // SetResult implements Job.
 func (j *ClaimedJob) SetResult(result any) error {
 	if !j.keepsResult {
 		return nil
 	}
 	encoded, err := encodeResult(result)
-	if err != nil {
-		return Permanent(err)
+	err = Permanent(err)
+	j.result.Store(&jobResult{encoded, err})
+	return err
+}
+
+// resultError returns the error of the latest SetResult.
+func (j *ClaimedJob) resultError() error {
+	if result := j.result.Load(); result != nil {
+		return result.err
 	}
-	j.result.Store(&encoded)
 	return nil
 }
 
 // completeOp returns the operation that completes the job with its result.
 func (j *ClaimedJob) completeOp() replica.Op {
 	if result := j.result.Load(); result != nil {
-		return replica.CompleteWithResultOp(j.Ref(), *result)
+		return replica.CompleteWithResultOp(j.Ref(), result.encoded)
 	}
 	return replica.CompleteOp(j.Ref())
+}
+
+// complete settles the job with operations that start with completeOp, unless its result cannot be stored.
+func (j *ClaimedJob) complete(ctx context.Context, ops ...replica.Op) error {
+	if cause := j.resultError(); cause != nil {
+		return j.claimer.rejectResult(ctx, cause, func() error { return j.Fail(ctx, cause) })
+	}
+	return j.settle(ctx, ops...)
+}
+
+// rejectResult calls fail, which makes a dead letter of a job whose result cannot be stored, and returns the error for the worker.
+// A transaction is aborted instead, because it must not commit without the completion.
+func (w jobWriter) rejectResult(ctx context.Context, cause error, fail func() error) error {
+	if t := w.Collection.TxnOf(ctx); t != nil {
+		t.Abort(cause)
+		return cause
+	}
+	if err := fail(); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w; %w and is a dead letter", cause, fault.ErrJobFailed)
 }
 
 func encodeResult(result any) (string, error) {
@@ -52,8 +85,7 @@ func (w jobWriter) CompleteLease(ctx context.Context, token string, result json.
 	var encoded string
 	if result != nil {
 		if encoded, err = encodeResult(result); err != nil {
-			w.Collection.Backend.Abort(err)
-			return err
+			return w.completeWithoutResult(ctx, token, err, next)
 		}
 	}
 	if len(next) > 0 {
@@ -66,6 +98,20 @@ func (w jobWriter) CompleteLease(ctx context.Context, token string, result json.
 		return err
 	}
 	return w.ApplyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.CompleteWithResultOp(j, encoded) }, enqueues...)
+}
+
+// completeWithoutResult implements CompleteLease for a result that cannot be stored because of cause.
+func (w jobWriter) completeWithoutResult(ctx context.Context, token string, cause error, next []Request) error {
+	x := new(exchange.ReadPolicy)
+	if err := w.Collection.Backend.Perform(ctx, x, exchange.CallRead); err != nil {
+		return w.Collection.Reject(err)
+	}
+	if x.Policy.Results.TTL == 0 { // the queue ignores results
+		return w.CompleteLease(ctx, token, nil, next)
+	}
+	return w.rejectResult(ctx, cause, func() error {
+		return w.ApplyToLease(ctx, token, func(j replica.JobRef) replica.Op { return FailureOp(j, Permanent(cause)) })
+	})
 }
 
 // JobStatus implements Queue.

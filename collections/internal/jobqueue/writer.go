@@ -101,7 +101,7 @@ func (j *ClaimedJob) DoneAndEnqueue(ctx context.Context, next []Request) error {
 	if err != nil {
 		return err
 	}
-	return j.settle(j.claimer.Collection.ForwardJobTrace(ctx, j.claim.Origin.Trace), ops...)
+	return j.complete(j.claimer.Collection.ForwardJobTrace(ctx, j.claim.Origin.Trace), ops...)
 }
 
 // Enqueue implements Queue.
@@ -134,7 +134,13 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 	if len(ops) > 0 && ops[0].TTL == 0 {
 		announce(len(ops))
 	}
-	res, version, err := w.Collection.ApplyIdentified(ctx, w.Collection.Command(ops...))
+	id, err := w.Collection.WriteID(ctx)
+	if err != nil {
+		return engine.Outcome{}, err
+	}
+	cmd := w.Collection.Command(ops...)
+	cmd.Identity = id.Identity(&cmd, 0)
+	res, version, err := w.apply(ctx, cmd)
 	if err == nil && res.Problem == replica.QueueFull {
 		return engine.Outcome{}, w.Collection.Reject(fault.ErrNoRoom)
 	}
@@ -178,7 +184,7 @@ func (w jobWriter) Purge(ctx context.Context, state replica.JobState) (engine.Ou
 
 const minResultBytes = 1 << 20
 
-// ResolvePolicy  validates the policy and fills in its defaults.
+// ResolvePolicy validates the policy of a queue and fills in its defaults.
 func ResolvePolicy(p collectionadmin.JobPolicy) (replica.Policy, error) {
 	p = p.WithDefaults()
 	p.Jitter = max(p.Jitter, 0)
@@ -214,12 +220,15 @@ func ResolvePolicy(p collectionadmin.JobPolicy) (replica.Policy, error) {
 	return replica.Policy{
 		MaxAttempts: uint64(p.MaxAttempts), InitialBackoff: p.Backoff, MaxBackoff: p.MaxBackoff,
 		FactorPercent: int(math.Round(p.Multiplier * 100)), JitterPercent: int(math.Round(p.Jitter * 100)),
-		FailedTTL: p.FailedTTL, MaxFailed: uint64(p.MaxFailed), Results: results,
+		FailedTTL: p.FailedTTL, MaxFailed: cmp.Or(uint64(p.MaxFailed), replica.KeepFailedJobs), Results: results,
 	}, nil
 }
 
 // JobPolicyOf converts a stored policy.
 func JobPolicyOf(p replica.Policy) collectionadmin.JobPolicy {
+	if p.MaxFailed == replica.KeepFailedJobs {
+		p.MaxFailed = 0
+	}
 	return collectionadmin.JobPolicy{
 		MaxAttempts: int(min(p.MaxAttempts, math.MaxInt)), Backoff: p.InitialBackoff, MaxBackoff: p.MaxBackoff,
 		Multiplier: float64(p.FactorPercent) / 100, Jitter: cmp.Or(float64(p.JitterPercent)/100, -1),

@@ -95,9 +95,9 @@ func (s *earlyClaims) finish(claim *earlyClaim) {
 
 // mayIncludeClaim reports whether a command only adds one ready job, and leaves room for a claim in its call.
 func mayIncludeClaim(cmd *replica.Command) bool {
-	if len(cmd.Do) != 1 || len(cmd.If) > 0 {
+	if len(cmd.Do) != 1 || (len(cmd.If) > 0 && !cmd.Do[0].IsUnique()) { // a unique job has a check with only its key
 		return false
 	}
 	op := &cmd.Do[0]
-	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size() <= groups.MaxCallBytes/2
+	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size()+len(op.Key) <= groups.MaxCallBytes/2
 }

@@ -123,6 +123,12 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 			return fault.NotApplied(err)
 		}
 		ops = append(ops, replica.SetPolicyOp(resolved))
+	} else if bounded := s.Bound != nil && *s.Bound > 0; c.Kind == engine.KindQueue && (s.Reset || bounded) {
+		policy, err := c.configuredPolicy(ctx, s.Reset)
+		if err != nil {
+			return err
+		}
+		ops = append(ops, policy...)
 	}
 	cmd := replica.Command{Do: ops, V3: true, Managed: c.Kind.Prioritized}
 	cmd.Identity = &replica.Identity{Mode: replica.BySource, ID: replica.ConfigurationSource, Sequence: s.Revision}

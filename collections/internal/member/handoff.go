@@ -63,10 +63,10 @@ func newHandoffs() *handoffs {
 }
 
 // mayHandOff reports whether two members may propose a command. A slot records every result, and its caller does not learn
-// whether the command was deduplicated.
+// whether the command was deduplicated. A member of v0.14 rejects a push with a check.
 func mayHandOff(cmd *replica.Command) bool {
 	o := cmd.Identity
-	return o != nil && o.Mode == replica.BySlot && !o.Tentative && mayIncludeClaim(cmd) && cmd.Do[0].Size() <= maxHandoffBytes
+	return o != nil && o.Mode == replica.BySlot && !o.Tentative && len(cmd.If) == 0 && mayIncludeClaim(cmd) && cmd.Do[0].Size() <= maxHandoffBytes
 }
 
 // serveAwaitPush responds with the next push that has no early claim on this member.
@@ -87,6 +87,9 @@ func serveAwaitPush(ctx context.Context, m *member, x *exchange.AwaitPush) error
 // handOff passes a push to a member that has requested one, and reports whether it did.
 func (c *member) handOff(push *replica.Command) bool {
 	if c.handoffs == nil || !mayHandOff(push) {
+		return false
+	}
+	if push.Do[0].Act == replica.Push && c.Schema().Capacity > 0 { // the recorded result would lack the evicted key
 		return false
 	}
 	willFail := grouphealth.IsFull[groups.Option](c.group) || c.group.When().Online(noWait) != nil

@@ -56,6 +56,8 @@ type instance struct {
 	skippedJobs coding.Skipped
 	// sources is the number of sources in the local replica.
 	sources metric.Number
+	// blockingDeadLetters is the replica.Replica.BlockingDeadLetters of the local replica.
+	blockingDeadLetters metric.Number
 	// peakBytes is the highest value of stateBytes since the latest snapshot that this node took or restored.
 	peakBytes atomic.Int64
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
@@ -162,6 +164,7 @@ func (m *stateMachine) publish() {
 		m.instance.format.Store(f)
 	}
 	m.instance.sources.Set(int64(m.data.SourceCount()))
+	m.instance.blockingDeadLetters.Set(int64(m.data.BlockingDeadLetters()))
 	m.instance.ObserveToken(m.data.Token())
 	m.instance.metrics.elements.Set(int64(m.data.Len()))
 	m.instance.usage.size.Set(m.data.Size())

@@ -145,6 +145,9 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 		for w := range m.data.Log().AllWorkers() {
 			progress := exchange.Progress{Name: w.Name, Offset: w.Unfinished(), Lag: uint64(w.Open()), Lost: w.Lost, Estimated: w.Estimated}
 			x := exchange.WorkersInfo{Progress: progress, OrderBy: w.OrderBy, StopAtDeadLetter: w.StopsKeys, Policy: jobqueue.JobPolicyOf(w.Queue().Policy()), Jobs: jobStatsOf(w.Queue(), now)}
+			if x.Policy.MaxFailed == replica.KeepFailedItems {
+				x.Policy.MaxFailed = 0
+			}
 			x.Lost, x.Note = x.Lost+x.Jobs.Dropped, workersNote(w, &x, m.data.Log().Next())
 			info.Workers = append(info.Workers, x)
 			admitted, needed = append(admitted, w.Next), append(needed, w.Needed(m.data.Log().Floor()))
@@ -180,13 +183,18 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 // workersNote returns the Note of a worker group in a log whose next offset is end.
 func workersNote(w *replica.Workers, x *exchange.WorkersInfo, end uint64) string {
 	switch {
+	case w.BlockedByDeadLetters():
+		return fmt.Sprintf("worker group %q delivers no items, because it has more than %d dead letters; retry or purge them, or set MaxFailed or FailedTTL in its policy",
+			w.Name, replica.DefaultMaxFailed)
 	case w.Room() == 0 && w.Next < end:
 		return fmt.Sprintf("worker group %q has reached its limit of %d open items, so %d later items of all keys wait; the oldest open item has offset %d",
 			w.Name, replica.MaxOpen, end-w.Next, x.Offset)
 	case w.Stopped() > 0:
 		return fmt.Sprintf("worker group %q has stopped %s at a dead letter, the oldest at offset %d; later items with such a key wait until its dead letter is retried or purged",
 			w.Name, humanize.Count(w.Stopped(), "key"), w.OldestFailed())
-	case !w.StopsKeys && x.Jobs.Failed*4 >= x.Policy.MaxFailed*3:
+	case x.Policy.MaxFailed == 0 && x.Jobs.Failed*4 >= replica.DefaultMaxFailed*3:
+		return fmt.Sprintf("worker group %q has %d dead letters, and delivers no items beyond %d; retry or purge them", w.Name, x.Jobs.Failed, replica.DefaultMaxFailed)
+	case x.Policy.MaxFailed > 0 && x.Jobs.Failed*4 >= x.Policy.MaxFailed*3:
 		return fmt.Sprintf("worker group %q has %d dead letters, and drops the oldest beyond %d; retry or purge them, or raise MaxFailed",
 			w.Name, x.Jobs.Failed, x.Policy.MaxFailed)
 	case w.HasWaiting(logread.MissingKey):

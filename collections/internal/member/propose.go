@@ -47,7 +47,7 @@ type proposalResult struct {
 // propose admits a proposal and executes it in the group. Every command of this node reaches the group through propose.
 func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, err error) {
 	reserved, err := c.admit(ctx, p)
-	if p.kind == callerWrite && errors.Is(err, fault.ErrQuotaExceeded) {
+	if p.kind == callerWrite && (errors.Is(err, fault.ErrQuotaExceeded) || errors.Is(err, fault.ErrQueueFull)) {
 		res.Value, res.Index, err = c.RecordedOr(ctx, p.command.Identity, err)
 		return res, err
 	}
@@ -126,9 +126,12 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	return res, err
 }
 
-// admit converts the collection if necessary, and checks a proposal against a deletion, the versions of the value type and the
-// quota. The caller must release the reserved bytes.
+// admit converts the collection if necessary, and checks a proposal against the dead letters, a deletion, the versions of the value
+// type and the quota. The caller must release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
+	if err := c.admitDeadLetters(ctx, p); err != nil {
+		return 0, err
+	}
 	if err := c.convertFor(ctx, p); err != nil {
 		return 0, err
 	}
@@ -250,15 +253,10 @@ func (c *member) reportDiscarded(reply *exchange.Reply) {
 		return
 	}
 	d := reply.Discarded
-	if d.Replaced > 0 {
-		c.instance.metrics.discardedJobs.Add(int(d.Replaced))
-		c.NewLogger().Warn("a new job has replaced a dead letter or another attempted job, and will repeat the steps that the replaced job may have made; "+
-			"check its targets, enqueue unique jobs, and retry dead letters instead of replacing them", "replaced", d.Replaced, "last_job", c.KeyText(d.LastKey))
-	}
-	if d.Removed > 0 {
-		c.instance.metrics.discardedJobs.Add(int(d.Removed))
-		c.NewLogger().Warn("an attempted job was removed, and may have made only some of its steps; check its targets",
-			"removed", d.Removed, "last_job", c.KeyText(d.LastKey))
+	if n := int(d.Replaced + d.Removed); n > 0 {
+		c.instance.metrics.discardedJobs.Add(n)
+		c.NewLogger().Warn("an attempted job was removed or replaced, and may have made only some of its steps; check its targets",
+			"removed", d.Removed, "replaced", d.Replaced, "last_job", c.KeyText(d.LastKey))
 	}
 }
 

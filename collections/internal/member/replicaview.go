@@ -140,7 +140,7 @@ func (c *member) Prepare(context.Context) error {
 // Policy implements Handle.
 func (c *replicaView) Policy() replica.Policy {
 	p := replica.DefaultPolicy
-	c.state.read(func(m *stateMachine) { p = m.data.Queue().Policy() })
+	c.state.read(func(m *stateMachine) { p = m.data.QueuePolicy() })
 	return p
 }
 

@@ -181,7 +181,7 @@ func serveDescribe(ctx context.Context, m *member, x *exchange.Describe) error {
 		x.Schema, x.Policy = *sm.data.Schema(), replica.DefaultPolicy
 		x.Version, x.Resume = positionOf(sm.data)
 		if m.Kind == engine.KindQueue {
-			x.Policy = sm.data.Queue().Policy()
+			x.Policy = sm.data.QueuePolicy()
 		}
 	}), consistencyOf(x.Stale))
 	x.Length = m.Length()

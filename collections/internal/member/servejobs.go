@@ -232,7 +232,7 @@ func serveCompleted(ctx context.Context, m *member, x *exchange.ReadCompleted) e
 }
 
 func servePolicy(ctx context.Context, m *member, x *exchange.ReadPolicy) error {
-	return m.readQueue(ctx, x.Stale, func(r *replica.Replica) { x.Policy = r.Queue().Policy() })
+	return m.readQueue(ctx, x.Stale, func(r *replica.Replica) { x.Policy = r.QueuePolicy() })
 }
 
 // queueReplica implements jobqueue.LocalQueue.

@@ -74,6 +74,7 @@ func serveLogAwaitJobs(ctx context.Context, m *member, x *exchange.LogAwaitJobs)
 func checkItems(ctx context.Context, x *exchange.LogAwaitJobs, m *member, consistency groups.Consistency) (again int64, err error) {
 	var claimable, room int
 	var unfinished, next uint64
+	var blocked bool
 	inspect := func(sm *stateMachine) {
 		w := sm.data.Log().Workers(x.Name)
 		x.Ready, x.Missing = false, w == nil || (x.OrderBy != "" && x.OrderBy != w.OrderBy)
@@ -85,13 +86,14 @@ func checkItems(ctx context.Context, x *exchange.LogAwaitJobs, m *member, consis
 		unfinished = w.Unfinished()
 		next = w.Next
 		x.Ahead = replica.Lookahead{History: sm.data.History().Number(), OrderBy: w.OrderBy}
-		x.Ready = claimable > 0 || w.Unreported > 0
+		blocked = w.BlockedByDeadLetters()
+		x.Ready = !blocked && (claimable > 0 || w.Unreported > 0)
 		if !x.Ready && x.Identity != nil {
 			_, x.Ready = sm.data.Recorded(x.Identity)
 		}
 	}
 	err = m.readLog(ctx, consistency, inspect, func(v *logread.View) error {
-		if x.Missing {
+		if x.Missing || blocked {
 			return nil
 		}
 		retained, err := v.Retained(v.Read, unfinished, v.Now)

@@ -126,6 +126,9 @@ func (s *nodeService) Describe(n *status.Node) {
 			if note := sourcesNote(int(i.sources.Get())); note != "" {
 				reason.AddGroupNote(&n.Groups[g], status.CodeSourcesNearLimit, note)
 			}
+			if note := blockedNote(int(i.blockingDeadLetters.Get())); note != "" {
+				reason.AddGroupNote(&n.Groups[g], status.CodeQueueBlocked, note)
+			}
 			if note := droppedNote(c.Jobs.Dropped); note != "" {
 				reason.AddGroupNote(&n.Groups[g], status.CodeDeadLettersDropped, note)
 			}

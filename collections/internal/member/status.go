@@ -85,6 +85,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	if overfull {
 		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Capacity)
 	}
+	s.AddNote(blockedNote(int(c.instance.blockingDeadLetters.Get())))
 	s.AddNote(c.instance.skippedJobs.Note())
 	if s.Online {
 		s.AddNote(c.graceNote(0))

@@ -3,12 +3,12 @@ package member
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/internal/base/names"
@@ -26,7 +26,7 @@ func (r *tickRunner) enqueueTicks(ctx context.Context, schema *replica.Schema, s
 	keys := make([]string, len(ticks))
 	var checks []replica.Check
 	for i, tick := range ticks {
-		key, err := keyAt(schema, s.Key, tick)
+		key, err := jobqueue.KeyAt(schema.Key, s.Key, tick)
 		if err != nil {
 			return nil, err
 		}
@@ -47,15 +47,17 @@ func (r *tickRunner) enqueueTicks(ctx context.Context, schema *replica.Schema, s
 	return r.propose(ctx, cmd)
 }
 
-// enqueueUnique sends n ticks of a unique template, of which at most one creates a job. If the job replaces a dead letter, the
-// command copies the dead letter to another key.
+// enqueueUnique sends n ticks of a unique template, of which at most one creates a job. It moves a dead letter with the job's
+// key aside, or fails if the keys are not strings.
 func (r *tickRunner) enqueueUnique(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, instant int64, n int) (*exchange.Reply, error) {
 	c := r.coll
 	var previous replica.Row
 	var job replica.Job
 	var exists bool
+	var previousType string
 	read := func(data *replica.Replica) {
 		previous, exists = data.Queue().Get(s.Key)
+		previousType = data.Schema().Type(previous.Value.Type)
 		job = data.Queue().Job(s.Key).AsOf(c.Now())
 	}
 	// A linearizable read costs a round trip. If there is no previous job, a check in the command detects a stale replica instead.
@@ -70,16 +72,19 @@ func (r *tickRunner) enqueueUnique(ctx context.Context, schema *replica.Schema, 
 	switch {
 	case !exists:
 		cmd.If = []replica.Check{{Key: replica.Text(s.Key)}}
-	case job.State == replica.JobTaken: // the job could fail before the command is applied, and would then be replaced
+	case job.State != replica.JobFailed: // the job could fail before the command is applied, and would then be replaced
 		cmd.Do = cmd.Do[:1]
-	case job.State == replica.JobFailed && c.Types.HasStringKeys() && previous.Value.Type == s.Type:
-		key, err := keyAt(schema, s.Key, time.Unix(0, job.Since))
+	case !c.Types.HasStringKeys():
+		return nil, fault.DeadLetter(c.KeyText(s.Key))
+	default:
+		typ := replica.RowType{Key: schema.Key, Priority: schema.Priority, Value: previousType}
+		err := jobqueue.MoveDeadLetter(&cmd, typ, replica.JobRow{Row: previous, Job: job}, func(cmd replica.Command) error {
+			_, err := r.propose(ctx, cmd)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
-		cmd.Do = slices.Insert(cmd.Do, 1,
-			replica.Op{Act: replica.Push, Key: replica.Text(key), To: replica.TopPriority, Value: replica.Text(previous.Value.Data)},
-			replica.Op{Act: replica.SetPriority, Key: replica.Text(key), To: replica.Text(previous.Priority)})
 	}
 	res, err := r.propose(ctx, cmd)
 	if err != nil || res.Problem != replica.None {
@@ -116,9 +121,4 @@ func (r *tickRunner) propose(ctx context.Context, cmd replica.Command) (*exchang
 		err = fault.ErrNoRoom
 	}
 	return res.Value, err
-}
-
-// keyAt appends "@" and a time to an encoded string key.
-func keyAt(schema *replica.Schema, key string, at time.Time) (string, error) {
-	return coding.AppendToKey(schema.Key, key, "@"+at.UTC().Format(time.RFC3339Nano))
 }

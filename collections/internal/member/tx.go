@@ -318,6 +318,11 @@ func (t *txn) AfterCommit(f func()) { t.onCommit = append(t.onCommit, f) }
 // StageVisible stages a command whose result is visible to the transaction's function, so the transaction depends on the
 // affected rows.
 func (t *txn) StageVisible(cmd *replica.Command, now int64) (exchange.Reply, error) {
+	for _, key := range cmd.UniqueKeys() {
+		if t.copy.data.Queue().Job(string(key)).AsOf(now).State == replica.JobFailed {
+			t.Abort(fault.DeadLetter(t.KeyText(string(key))))
+		}
+	}
 	for i := range cmd.If {
 		t.dependOn(string(cmd.If[i].Key), now)
 	}

@@ -53,7 +53,7 @@ const (
 	lastV3 = SetQuota // later actions need Command.Managed
 
 	// Operations on managed queues.
-	Activate         Action = 26 // only in stored logs; it makes the queue managed
+	Activate         Action = 26 // has no effect, except that it makes the queue managed
 	Enqueue          Action = 27 // see EnqueueOp
 	Fail             Action = 28 // see FailOp
 	Detach           Action = 29 // see DetachOp
@@ -235,7 +235,7 @@ type Result struct {
 	Problem  Problem
 	OK       bool   // the row existed; for lists, the index was in range
 	Value    Value  // previous value of the row
-	Key      string // key of a popped or claimed row, or of a failed check
+	Key      string // key of a popped or claimed row, or of a failed check; see also Replica.Apply
 	Priority string // priority of a popped or claimed row
 	Count    int    // number of rows that were added, changed or removed
 	Added    int    // number of rows that were added

@@ -48,6 +48,8 @@ func (o *Op) isBackground(lock bool) bool {
 	switch o.Act {
 	case SetRetention, SetKeepUnread:
 		return o.TTL == 0 // without an override, it comes from the options of a handle
+	case SetPolicy:
+		return o.At != 0 // see Replica.KeepDeadLettersOp
 	case Put, Edit:
 		return lock // a renewal
 	case CommitCursor:

@@ -17,6 +17,7 @@ const (
 	// DefaultMaxAttempts is finite, because an item that keeps failing blocks its key.
 	DefaultMaxAttempts = 20
 	// DefaultMaxFailed is the number of dead letters that a group keeps unless its policy sets a number, up to MaxOpen.
+	// See also KeepFailedItems.
 	DefaultMaxFailed = 10_000
 )
 

@@ -16,6 +16,7 @@ import (
 //	SetQuota          quota in bytes
 //	SetCapacity       capacity
 //	Configure         not zero: reset
+//	SetPolicy         not zero: not a user's write
 //	Grant             not zero: do not wait     token floor
 //	list actions      index                     second index of a Swap
 //	Push              1: import as a failed job
@@ -168,6 +169,17 @@ func (o *Op) ClaimToken() uint64 { return o.With }
 func (o *Op) MayRemove(key string) bool {
 	replaces := o.Act == Push || o.Act == Schedule || (o.Act == Enqueue && o.At == 0)
 	return o.Act == Clear || o.Act == DeleteRange || ((replaces || o.Act == Delete) && string(o.Key) == key)
+}
+
+// PreventEviction replaces each Push and Schedule with an Enqueue, except for the imports of failed jobs, which evict nothing. It does
+// not modify the previous c.Do.
+func (c *Command) PreventEviction() {
+	c.Do = slices.Clone(c.Do)
+	for i, op := range c.Do {
+		if op.Act == Schedule || (op.Act == Push && !op.MarkedFailed()) {
+			c.Do[i], c.V3, c.Managed = EnqueueOp(op, false, 0), true, true
+		}
+	}
 }
 
 // MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the member must call

@@ -23,6 +23,7 @@ type Policy struct {
 	// FailedTTL is how long failed jobs are kept. Zero means no limit.
 	FailedTTL time.Duration
 	// MaxFailed is the number of failed jobs that are kept. Zero means the capacity of the queue, which may be unlimited.
+	// See also KeepFailedJobs.
 	MaxFailed uint64
 
 	// Results is not part of Fields, because formats below Format6 do not store it.

@@ -258,6 +258,7 @@ func (q *Queue) evict(r *Replica, pushed string, res *Result) {
 		var ignored Result
 		victim := rows.evictionCandidate().key()
 		res.SetEvicted(res.Evicted() || victim == pushed)
+		r.evicted = victim
 		q.noteRemoval(victim, res)
 		q.remove(r, victim, ChangeEvicted, &ignored)
 	}

@@ -102,6 +102,7 @@ type Replica struct {
 	v3      bool           // Command.V3 of the current command
 	trace   string         // set by a SetTrace of the current command
 	ticking string         // the schedule that the current command has advanced
+	evicted string         // the key of the last row that the current command has evicted from a queue
 	removed []removedValue // values that the current command removed; see preserveFields
 	probe   *fieldProbe    // nil except during TxnFieldLoss
 
@@ -203,7 +204,19 @@ func (r *Replica) List() *List { return r.rows.(*List) }
 func (r *Replica) Queue() *Queue { return r.rows.(*Queue) }
 
 // Apply removes the expired rows. Then it executes the operations of the command if all its conditions hold.
+//
+// If the command evicts rows from a queue, the result's Key is the last of them. The recorded result of a command with an Identity
+// lacks that key, because snapshots have that result.
 func (r *Replica) Apply(at LogPosition, c *Command) Result {
+	r.evicted = ""
+	res := r.apply(at, c)
+	if r.evicted != "" {
+		res.Key = r.evicted
+	}
+	return res
+}
+
+func (r *Replica) apply(at LogPosition, c *Command) Result {
 	if r.applied.Version == 0 {
 		r.createdAt = at.Time
 	}

@@ -15,6 +15,7 @@ const pool = queue.runPool(
     if (job.value === "chain") await job.doneAndEnqueue([{ value: "last", key: "next" }], { result: "chained" });
     if (job.value === "last" && !isDeepStrictEqual(job.trace, trace))
       throw new PermanentError("the follow-up job has no trace");
+    if (job.value === "deep") return JSON.parse("[".repeat(200) + "]".repeat(200));
     return job.value === "object" ? new Map() : job.value === "large" ? "x".repeat(300_000) : [job.value];
   },
   { signal: stop.signal },
@@ -26,7 +27,7 @@ assert.deepEqual(
   [await queue.result(await queue.push("chain", { trace })), await queue.result("next")],
   ["chained", ["last"]],
 );
-for (const value of ["object", "large"]) {
+for (const value of ["object", "large", "deep"]) {
   const result = queue.result(await queue.push(value));
   await assert.rejects(result, (e) => e instanceof JobFailedError && e.lastError.includes("result"));
 }
@@ -37,7 +38,7 @@ await queue.push("", { key: "waiting" });
 await assert.rejects(queue.result("waiting", { timeout: 50 }), { code: "deadline_exceeded" });
 assert.equal((await queue.status("waiting")).state, "ready");
 const counts = [await queue.deleteMany(["waiting"]), await queue.retryMany(["missing"]), await queue.purge("failed")];
-assert.deepEqual(counts, [1, 0, 2]);
+assert.deepEqual(counts, [1, 0, 3]);
 await queue.resume();
 
 await queue.setSchedule("night", "report", { cron: "0 3 * * *", timeZone: "UTC" });

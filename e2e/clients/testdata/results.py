@@ -1,5 +1,6 @@
 """Checks results, follow-up jobs, schedules and the administration of a queue."""
 
+import json
 import threading
 
 import mosaik
@@ -10,6 +11,7 @@ trace = {
     "tracestate": "a=1",
     "baggage": "b=2",
 }
+deep = json.loads("[" * 200 + "]" * 200)
 
 
 def handle(job: mosaik.Job) -> object:
@@ -17,7 +19,7 @@ def handle(job: mosaik.Job) -> object:
         job.done_and_enqueue(mosaik.JobSpec("last", key="next"), result="chained")
     if job.value == "last" and job.trace != trace:
         raise mosaik.PermanentError(f"the follow-up job has the trace {job.trace}")
-    return {"object": object(), "large": "x" * 300_000}.get(job.value, [job.value])
+    return {"object": object(), "large": "x" * 300_000, "deep": deep}.get(job.value, [job.value])
 
 
 def error_of(key: str) -> mosaik.Error:
@@ -35,7 +37,7 @@ queue.set_policy(mosaik.JobPolicy(result_ttl=60))
 assert queue.policy().result_ttl == 60
 assert queue.result(queue.push("a"), timeout=30) == ["a"]
 assert (queue.result(queue.push("chain", trace=trace)), queue.result("next")) == ("chained", ["last"])
-for value in ("object", "large"):
+for value in ("object", "large", "deep"):
     error = error_of(queue.push(value))
     assert isinstance(error, mosaik.JobFailedError) and "result" in error.last_error, error
 assert error_of("missing").code == "not_found"
@@ -43,7 +45,7 @@ assert error_of("missing").code == "not_found"
 queue.pause()
 queue.push("", key="waiting")
 assert (error_of("waiting").code, queue.status("waiting")["state"]) == ("deadline_exceeded", "ready")
-assert (queue.delete_many(["waiting"]), queue.retry_many(["missing"]), queue.purge("failed")) == (1, 0, 2)
+assert (queue.delete_many(["waiting"]), queue.retry_many(["missing"]), queue.purge("failed")) == (1, 0, 3)
 queue.resume()
 
 queue.set_schedule("night", "report", cron="0 3 * * *", time_zone="UTC")

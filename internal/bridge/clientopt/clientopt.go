@@ -52,6 +52,22 @@ func ExtendWait(ctx context.Context) time.Duration {
 	return wait
 }
 
+type evictionKey struct{}
+
+// WithEviction returns a context that determines whether the pushes and imports of a queue evict entries if it is full. Otherwise they
+// fail with collections.ErrQueueFull.
+func WithEviction(ctx context.Context, evict bool) context.Context {
+	return context.WithValue(ctx, evictionKey{}, evict)
+}
+
+// Evicts returns the choice from [WithEviction], or byDefault if ctx has none.
+func Evicts(ctx context.Context, byDefault bool) bool {
+	if evict, ok := ctx.Value(evictionKey{}).(bool); ok {
+		return evict
+	}
+	return byDefault
+}
+
 // Listing holds the parts of a paged listing's progress that the public methods do not take.
 type Listing struct {
 	// After is the offset after which Workers.FailedJobs starts.

@@ -428,7 +428,7 @@ var advice = map[status.Code]Advice{
 			`"mosaik log failed NETWORK NAME GROUP --json". Fix the cause, and then retry or purge them.`,
 	},
 	status.CodeScheduleBlocked: {
-		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, or raise the queue's bound or quota.` +
+		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, resolve dead letters, or raise the queue's bound or quota.` +
 			` If it shows an unknown time zone, install that zone and restart the node.`,
 	},
 	status.CodeResultsDropped: {
@@ -454,6 +454,9 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeOnlyDuplicates: {
 		Action: "This is expected after a crash or a seek. To rebuild the target, delete the source in it and seek again.",
+	},
+	status.CodeQueueBlocked: {
+		Action: `Fix the cause of the failures and run "mosaik queue retry-failed", or remove the dead letters with "mosaik queue purge-failed".`,
 	},
 	status.CodeDeadLettersDropped: {
 		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,
@@ -526,6 +529,7 @@ var notes = map[status.Code]Note{
 	status.CodeNoPreferredLeader:    {"settings", Info, "{group} has no member that is preferred as its leader"},
 	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
 	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
+	status.CodeQueueBlocked:         {OtherKind, Error, "{group} is blocked by its dead letters"},
 	status.CodeHandlerOverdue:       {OtherKind, Warn, "{who} has job handlers that ignore their timeout"},
 	status.CodeOnlyDuplicates:       {OtherKind, Info, "{who} has a stage whose writes are all duplicates"},
 }

@@ -64,19 +64,23 @@ import { signalOf } from "./signals.mjs";
 export class Queue extends Collection {
   /**
    * Add a job and return its key, which is random by default. A job with the same key is replaced.
-   * A full bounded queue evicts a waiting job without an error, possibly this one. pushUnique fails instead.
-   * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+   * If a bounded queue is full, wait for room until the timeout, and then throw the code resource_exhausted. With evict,
+   * the queue instead drops its newest waiting job of the lowest priority, which may be this one.
+   * @param {T} value @param {PushOptions & {key?: any, evict?: boolean}} [options] @returns {Promise<any>}
    */
-  async push(value, { key, ...options } = {}) {
+  async push(value, { key, evict = false, ...options } = {}) {
+    const optional = evict ? { evict } : {}; // A server without this parameter always evicts.
     if (key === undefined) {
-      return (await this._transport.ask({ method: "POST", path: this._path, ...pushRequest(value, options, {}) })).key;
+      const request = { method: "POST", path: this._path, optional, ...pushRequest(value, options, {}) };
+      return (await this._transport.ask(request)).key;
     }
-    await this._write("PUT", "", pushRequest(value, options, { key }));
+    await this._write("PUT", "", { ...pushRequest(value, options, { key }), optional });
     return key;
   }
 
   /**
    * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
+   * If a dead letter has the key, throw the code already_exists.
    * @param {T} value @param {PushOptions & {key: any, uniqueFor?: number}} options
    */
   async pushUnique(value, { key, uniqueFor = 0, ...options }) {

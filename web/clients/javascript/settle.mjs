@@ -32,17 +32,22 @@ export async function completionBody(grant, next, result) {
   return body;
 }
 
+/** Whether the error of a completion without next jobs means that its result cannot be stored. @param {MosaikError} e */
+const rejectsResult = (e) => e.status === 413 || hasCode(e, "invalid_argument");
+
 /**
  * Complete a job with a result and the next jobs. If the server rejects that, report a failed attempt and throw.
- * @param {Claim} claim @param {unknown} body @param {Trace} [trace] the trace context of the next jobs
+ * @param {Claim} claim @param {{next: unknown[], result: unknown}} body @param {Trace} [trace] the trace context of the next jobs
  */
 export async function completeJob(claim, body, trace) {
   await claim.stopRenewing();
   try {
     await claim.ask("complete", { body, headers: traceHeaders(trace) });
   } catch (e) {
-    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable"))
-      await failJob(claim, e.status === 413 ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
+    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable")) {
+      const unstorable = e.status === 413 || (body.next.length === 0 && rejectsResult(e));
+      await failJob(claim, unstorable ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
+    }
     throw e;
   }
 }
@@ -62,13 +67,13 @@ export function keptResult(grant, result) {
 }
 
 /**
- * Complete a job with the value of keptResult. A result that is too large makes it a dead letter.
+ * Complete a job with the value of keptResult. A result that cannot be stored makes it a dead letter.
  * @param {Claim} claim @param {any} grant @param {unknown} result
  */
 export async function succeedJob(claim, grant, result) {
   if (result === undefined) return claim.ask("done");
   await completeJob(claim, { next: [], result }).catch((e) => {
-    if (e.status !== 413) throw e;
+    if (!rejectsResult(e)) throw e;
     logFailure(`the job ${plainText(grant.key)}`, e);
   });
 }

@@ -118,7 +118,7 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Durati
 }
 
 // errEvicted is the result of a put that a bounded queue has evicted at once. The command warns and succeeds, because
-// such a queue is meant to keep only the highest priorities.
+// --evict asks for that.
 var errEvicted = errors.New("the queue is full and did not keep the entry, because no waiting entry has a lower priority")
 
 // typeError reduces an error about an argument of the wrong type to the codec's description of the mismatch.

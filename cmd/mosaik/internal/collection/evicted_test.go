@@ -9,11 +9,12 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A put whose entry a full queue evicts immediately succeeds with a warning.
+// With --evict, a put whose entry a full queue evicts immediately succeeds with a warning.
 func TestPutToFullQueue(t *testing.T) {
 	tier.Need(t, tier.CI, "it starts nodes in real time")
 	t.Parallel()
@@ -31,7 +32,7 @@ func TestPutToFullQueue(t *testing.T) {
 		c := Config{Network: net.Name(), Name: "q", Wait: time.Minute, Log: &log, Options: []mosaik.Option{
 			mosaik.WithPeers(net.Node(0).Addr().String()), mosaik.WithoutRegistry(), mosaik.WithLogger(slog.New(slog.DiscardHandler)),
 		}}
-		if err := queueKind.Put(t.Context(), c, []string{priority, "key" + priority, "x"}, 0); err != nil || strings.Contains(log.String(), "queue is full") != warns {
+		if err := queueKind.Put(clientopt.WithEviction(t.Context(), true), c, []string{priority, "key" + priority, "x"}, 0); err != nil || strings.Contains(log.String(), "queue is full") != warns {
 			t.Errorf("priority %s: %v, %q", priority, err, &log)
 		}
 	}

@@ -105,7 +105,7 @@ func (c PolicyChange) store(ctx context.Context, q *jsoncollection.QueueClient) 
 // Policy applies a change to the policy of a queue, and prints the result. Without a change it does not write.
 func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) error {
 	return queueKind.withOnline(ctx, c, func(h handle) error {
-		q, s := asQueue(h), h.status
+		q := asQueue(h)
 		p, err := q.Policy(ctx)
 		if err != nil {
 			return err
@@ -126,13 +126,13 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 				metastore.Policy
 			}{true, all.Settings()})
 		}
-		_, err = io.WriteString(c.Out, policyTable(p, s))
+		_, err = io.WriteString(c.Out, policyTable(p))
 		return err
 	})
 }
 
 // policyTable formats a policy with the names and the syntax of the flags.
-func policyTable(p collections.JobPolicy, s collections.Status) string {
+func policyTable(p collections.JobPolicy) string {
 	maxAttempts, failedTTL, maxFailed := "unlimited", "unlimited", "unlimited"
 	if p.MaxAttempts > 0 {
 		maxAttempts = strconv.Itoa(p.MaxAttempts)
@@ -140,8 +140,8 @@ func policyTable(p collections.JobPolicy, s collections.Status) string {
 	if p.FailedTTL > 0 {
 		failedTTL = p.FailedTTL.String()
 	}
-	if limit := cmp.Or(p.MaxFailed, s.Bound); limit > 0 {
-		maxFailed = strconv.Itoa(limit)
+	if p.MaxFailed > 0 {
+		maxFailed = strconv.Itoa(p.MaxFailed)
 	}
 	t := table.Table{AlignLeft: true}
 	t.Row("max-attempts", maxAttempts)

@@ -198,14 +198,22 @@ class Queue(Collection[AsyncQueue], JobSource):
     _core: AsyncQueue
 
     def push(
-        self, value: Any, key: Any = None, priority: Any = 0, delay: float = 0, trace: Mapping[str, str] | None = None
+        self,
+        value: Any,
+        key: Any = None,
+        priority: Any = 0,
+        delay: float = 0,
+        trace: Mapping[str, str] | None = None,
+        *,
+        evict: bool = False,
     ) -> Any:
         """Add a job and return its key, which is random by default. A job with the same key is replaced.
 
-        A full bounded queue evicts a waiting job without an error, possibly this one. push_unique fails instead.
+        If a bounded queue stays full until the timeout, raise Error with the code resource_exhausted.
+        With evict, the queue instead drops its newest waiting job of the lowest priority, which may be this one.
         trace has the W3C headers traceparent, tracestate and baggage. The queue passes them on as Job.trace.
         """
-        return run_blocking(self._core.push(value, key, priority, delay, trace))
+        return run_blocking(self._core.push(value, key, priority, delay, trace, evict=evict))
 
     def push_unique(
         self,
@@ -218,7 +226,8 @@ class Queue(Collection[AsyncQueue], JobSource):
     ) -> bool:
         """Add a job and return true, unless a job with this key is waiting or running.
 
-        The job is also skipped if one with this key was completed in the last unique_for seconds.
+        The job is also skipped if one with this key was completed in the last unique_for seconds. If a dead letter
+        has the key, raise Error with the code already_exists.
         """
         return run_blocking(self._core.push_unique(value, key, priority, delay, trace, unique_for))
 

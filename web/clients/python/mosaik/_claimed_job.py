@@ -40,6 +40,11 @@ class AsyncTarget(Protocol):
 _AsyncTarget = TypeVar("_AsyncTarget", bound=AsyncTarget)
 
 
+def _rejects_result(error: Error) -> bool:
+    """Return whether the error of a completion without next jobs means that its result cannot be stored."""
+    return error.status == 413 or error.code == "invalid_argument"
+
+
 class AsyncJob:
     """The asyncio form of Job, for an "async with" statement."""
 
@@ -88,7 +93,8 @@ class AsyncJob:
             await self._claim.end("complete", body=body, headers=headers)
         except Error as e:
             if e.effect == "none" and e.code not in ("aborted", "unavailable"):  # The job is still claimed.
-                await self._report(PermanentError(str(e)) if e.status == 413 else e)
+                unstorable = e.status == 413 or (not jobs and _rejects_result(e))
+                await self._report(PermanentError(str(e)) if unstorable else e)
             raise
         return [job.key for job in keyed]
 
@@ -97,8 +103,10 @@ class AsyncJob:
         try:
             await self.done(result)
         except Error as e:
-            if e.status != 413:
+            if not _rejects_result(e):
                 raise
+            if e.effect == "applied":  # The server has made the dead letter.
+                logger.error("job %s failed permanently: %s", self.key, e)
         except Exception as e:  # Encoding can run the program's code, such as the method items of a dict.
             if self._claim.stopped.is_set():
                 raise

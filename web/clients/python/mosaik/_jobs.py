@@ -75,15 +75,24 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     """The asyncio form of Queue."""
 
     async def push(
-        self, value: Any, key: Any = None, priority: Any = 0, delay: float = 0, trace: Mapping[str, str] | None = None
+        self,
+        value: Any,
+        key: Any = None,
+        priority: Any = 0,
+        delay: float = 0,
+        trace: Mapping[str, str] | None = None,
+        *,
+        evict: bool = False,
     ) -> Any:
         query = parameters(priority=plain_text(priority), delay=delay)
-        if key is None:
-            return (
-                await self._transport.ask(Request("POST", self._path, query, encoded(value), trace_headers(trace)))
-            )["key"]
-        await self._write("PUT", "", encoded(value), trace_headers(trace), key=key_string(key), **query)
-        return key
+        if key is not None:
+            query["key"] = key_string(key)
+        method, headers = "POST" if key is None else "PUT", trace_headers(trace)
+        optional = parameters(evict=bool(evict))  # A server without this parameter always evicts.
+        result = await self._transport.ask(
+            Request(method, self._path, query, encoded(value), headers, optional=optional)
+        )
+        return result["key"] if key is None else key
 
     async def push_unique(
         self,
