@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"net/http"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -29,7 +28,10 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 		opts = append(opts, web.StatusOnly())
 	}
 	api := web.Handler(d.net, opts...)
-	routes := httpserver.Routes{API: api, Metrics: d.metrics, Ready: func(ctx context.Context) error { return d.checkReady(ctx, api) }}
+	routes := httpserver.Routes{API: api, Metrics: d.metrics, Ready: d.checkReady}
+	if isGateway := !d.cfg.Replicates() && !d.cfg.NoAPI; isGateway {
+		routes.Ready = func(ctx context.Context) error { return web.Ready(ctx, api) }
+	}
 	if !d.cfg.NoAPI {
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
@@ -38,13 +40,10 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 }
 
 // checkReady returns the reason why a rolling update or a load balancer should wait for this node, or nil if the node
-// is ready. For a node that replicates collections, only those count.
-func (d *daemon) checkReady(ctx context.Context, api http.Handler) error {
-	if !d.cfg.Replicates() {
-		if d.cfg.NoAPI {
-			return nil
-		}
-		return web.Ready(ctx, api)
+// is ready. Only the collections that the node replicates count.
+func (d *daemon) checkReady(context.Context) error {
+	if d.keeper == nil {
+		return nil
 	}
 	flagged := make([]jsoncollection.Handle, len(d.replicas))
 	for i, r := range d.replicas {
