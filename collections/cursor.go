@@ -54,8 +54,8 @@ func (c *Cursor[T]) Commit(ctx context.Context, item Item[T]) error {
 // reader's Tail and Commit fail with [ErrLost], and its next Tail starts at the new position.
 func (c cursorOps) Seek(ctx context.Context, p Position) error { return c.cursor.Seek(ctx, p.at) }
 
-// Delete removes the cursor from the log, and reports whether it existed. An active reader's Tail and Commit fail with
-// [ErrLost].
+// Delete removes the cursor from the log, and reports whether it existed. Commit and the running calls of Tail and Run fail with
+// [ErrLost], including those that wait for the cursor. A later call creates the cursor again.
 func (c cursorOps) Delete(ctx context.Context) (bool, error) { return c.cursor.Delete(ctx) }
 
 // CursorLease makes its bearer the active reader of a [Cursor]; see [Cursor.AcquireLease].
@@ -113,8 +113,8 @@ func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
 // After [ErrStepReused], Run returns that error without a commit, whatever the handler returns.
 //
 // The handler's context is canceled when ctx is done, and with the cause [ErrLost] when another reader may take over. Run then
-// ignores the handler's error. It waits while the log is offline. After a takeover, a Seek or a Delete, it waits for the cursor
-// again and continues at its position.
+// ignores the handler's error. It waits while the log is offline. After a takeover or a Seek, it waits for the cursor again and
+// continues at its position. After a Delete, it returns [ErrLost].
 //
 // Run returns nil when ctx is done. It returns [ErrTrimmed] or [ErrUndecodable] once it has committed the items before the affected
 // ones; Seek beyond them to continue. It also returns [ErrHistoryChanged], [ErrClosed] and other errors that waiting does not resolve.

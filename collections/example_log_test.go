@@ -34,7 +34,7 @@ func ExampleNewLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log")
 	defer net.Close()
-	visits := must(collections.NewLog[string](net, "visits", collections.InitialRetention(collections.KeepFor(24*time.Hour)), fastBootstrap))
+	visits := must(collections.NewLog[string](net, "visits", collections.KeepFor(24*time.Hour), fastBootstrap))
 
 	span := must(visits.Append(ctx, "home", "prices", "checkout"))
 	for item, err := range visits.Read(ctx, collections.AtOffset(span.First+1), collections.Next()) {

@@ -176,8 +176,9 @@ func (l *logHandle) Info(ctx context.Context) (LogInfo, error) {
 	return publicLogInfo(info), err
 }
 
-// SetRetention changes the limits of the log. It accepts [KeepBytes], [KeepFor], [KeepUnread], [DiscardUnread] and
-// [InitialRetention], and leaves a setting that is not given unchanged. Items beyond the new limits are removed immediately.
+// SetRetention changes the limits of the log. It accepts [KeepBytes], [KeepFor], [KeepUnread] and [DiscardUnread], and leaves
+// a setting that is not given unchanged. Items beyond the new limits are removed immediately. A changed setting takes precedence
+// over the options of handles that open later.
 //
 //go:noinline
 func (l *logHandle) SetRetention(ctx context.Context, limits ...Option) error {

@@ -8,12 +8,12 @@ import (
 )
 
 // KeepBytes limits the size of a [Log], which counts the encoded items and about 15 bytes per append. The log removes its
-// oldest items in steps of an eighth of the limit or 4 MiB, whichever is less, but always keeps the latest append. The default
-// is 1 GiB, and zero removes the limit. Other collections ignore the option.
+// oldest items in steps of an eighth of the limit or 4 MiB, whichever is less, but always keeps the latest append. Zero keeps
+// items of any total size. A new log without this option removes no items because of its size, and rejects appends with
+// [ErrLogFull] at 1 GiB.
 //
-// The limit is stored in the log. A [Log] handle sets it when it opens, so a node that restarts with an old value restores
-// that value and logs the change. A [LogClient] sets it only if it was never set, and so does [InitialRetention]. See also the
-// SetRetention method of a log.
+// The limit is stored in the log. A [Log] handle applies the option when it opens, unless the limit was changed at run time, as
+// with SetRetention. A [LogClient] applies it only if the limit was never set.
 func KeepBytes(n int64) Option {
 	return scopeKeepBytes.of(func(o *options) error {
 		if n < 0 {
@@ -26,7 +26,7 @@ func KeepBytes(n int64) Option {
 
 // KeepFor limits the age of the items of a [Log], on the group's clock. Reads do not fetch an expired item, but deliver one that
 // expires after they have fetched it. Its space is freed later. The default is zero, which means no limit. The size limit still
-// applies, and the option is stored in the same way; see [KeepBytes]. Other collections ignore the option.
+// applies, and the option is stored in the same way; see [KeepBytes].
 func KeepFor(d time.Duration) Option {
 	return scopeKeepFor.of(func(o *options) error {
 		if d < 0 {
@@ -37,8 +37,9 @@ func KeepFor(d time.Duration) Option {
 	})
 }
 
-// ErrLogFull reports that a log with [KeepUnread] has no room for an append. The error names the slowest consumer, and wraps
-// [ErrNotApplied]. The append can be repeated once that consumer has made progress.
+// ErrLogFull reports that a log has no room for an append, and wraps [ErrNotApplied]. A log without [KeepBytes] is full at 1 GiB;
+// trim it or set that limit. With KeepBytes and [KeepUnread], the error names the slowest consumer, and the append can be repeated
+// once that consumer has made progress.
 var ErrLogFull = fault.ErrLogFull
 
 // KeepUnread exempts the items of a [Log] from [KeepBytes] and [KeepFor] until every cursor has committed them and every worker
@@ -56,8 +57,8 @@ func KeepUnread() Option { return scopeKeepUnread.of(keepUnread(true)) }
 func DiscardUnread() Option { return scopeDiscardUnread.of(keepUnread(false)) }
 
 // InitialRetention makes [KeepBytes], [KeepFor], [KeepUnread] and [DiscardUnread] apply only to a [Log] in which that setting was
-// never set. A change with SetRetention therefore survives the restart of a replica. An option outside of InitialRetention takes
-// precedence. Other collections ignore the option.
+// never set. Unlike a plain option, a changed value therefore has no effect on an existing log. An option outside of
+// InitialRetention takes precedence.
 func InitialRetention(limits ...Option) Option {
 	return scopeInitialRetention.of(func(o *options) error {
 		for i, limit := range limits {

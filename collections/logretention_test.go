@@ -72,6 +72,99 @@ func TestInitialRetentionKeepsLaterChanges(t *testing.T) {
 	}, collections.InitialRetention(collections.KeepBytes(8000), collections.KeepFor(time.Hour), collections.KeepUnread()))
 }
 
+func TestOptionsKeepRunTimeChanges(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, l := t.Context(), openPayments(t, net.Node(0))
+		restart := func(opts ...collections.Option) collections.LogInfo {
+			other := openPayments(t, net.Node(1), append(opts, collections.Observer())...)
+			time.Sleep(time.Minute)
+			checkNoError(t, other.Close())
+			return must(l.Info(ctx))
+		}
+		appendPayments(t, l, 1, 3, 0)
+		restart(collections.KeepFor(2*time.Hour), collections.KeepBytes(1<<20), collections.DiscardUnread())
+		if i := restart(collections.KeepFor(time.Hour)); i.KeepFor != time.Hour || i.KeepBytes != 1<<20 {
+			t.Errorf("after a change of an option, the log is %+v", i)
+		}
+
+		checkNoError(t, l.SetRetention(ctx, collections.KeepFor(24*time.Hour), collections.KeepUnread()))
+		time.Sleep(2 * time.Hour)
+		for _, age := range []time.Duration{time.Hour, 24 * time.Hour, time.Minute} {
+			i := restart(collections.KeepFor(age), collections.KeepBytes(int64(age)), collections.DiscardUnread())
+			if i.Oldest != 1 || i.KeepFor != 24*time.Hour || !i.KeepUnread || i.KeepBytes != int64(age) {
+				t.Errorf("after a restart with KeepFor(%v), the log is %+v", age, i)
+			}
+		}
+		for s := range l.Sources(ctx) {
+			t.Errorf("the log lists the source %+v", s)
+		}
+	})
+}
+
+// The limit of a log without KeepBytes does not count as a setting.
+func TestInitialSizeLimitReplacesDefault(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, l := t.Context(), openPayments(t, net.Node(0), collections.KeepFor(time.Hour))
+		for n := range 2 {
+			if i := must(l.Info(ctx)); i.KeepBytes != 0 || i.MaxBytes != 1<<30 {
+				t.Errorf("with %d items, the log is %+v", n, i)
+			}
+			appendPayments(t, l, n+1, n+1, 0)
+		}
+		client := must(collections.NewLogClient[payment](net.Node(1), "payments", collections.KeepBytes(1<<20)))
+		defer client.Close()
+		appendPayments(t, client, 3, 3, 0)
+		if i := must(l.Info(ctx)); i.KeepBytes != 1<<20 || i.MaxBytes != 0 {
+			t.Errorf("after a client has set the limit, the log is %+v", i)
+		}
+	})
+}
+
+func TestLogWithoutSizeLimitRejectsAppends(t *testing.T) {
+	tier.Need(t, tier.CI, "it appends 1 GiB")
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		ctx, l := t.Context(), openPayments(t, net.Node(0))
+		client := must(collections.NewLogClient[payment](net.Node(0), "payments"))
+		defer client.Close()
+		item := payment{Pad: strings.Repeat("x", 1_000_000)}
+		const fitting = 1073
+		for n := range uint64(fitting) {
+			must(l.AppendFrom(ctx, "source", n+1, item))
+			if n == 810 {
+				checkNote(t, l.Status(), "75 % of the 1024 MiB at which it rejects appends")
+			}
+		}
+		for _, h := range []paymentLog{l, client} {
+			_, err := h.AppendFrom(ctx, "source", fitting+1, item)
+			checkRejected(t, err, collections.ErrLogFull, "KeepBytes")
+			if span := must(h.AppendFrom(ctx, "source", fitting, item)); span.First != fitting {
+				t.Errorf("a repetition returned %+v", span)
+			}
+		}
+		var appends sync.WaitGroup
+		for range 32 { // the client sends these in batches
+			appends.Go(func() {
+				if _, err := client.Append(ctx, item); !errors.Is(err, collections.ErrLogFull) {
+					t.Errorf("a concurrent append returned %v", err)
+				}
+			})
+		}
+		appends.Wait()
+
+		checkNoError(t, l.Trim(ctx, collections.AtOffset(10)))
+		must(client.AppendFrom(ctx, "source", fitting+1, item))
+		checkNoError(t, l.SetRetention(ctx, collections.KeepBytes(0)))
+		for range 20 {
+			must(l.Append(ctx, item))
+		}
+		if i := must(l.Info(ctx)); i.Oldest != 10 || i.Bytes <= 1<<30 || l.Status().Note != "" {
+			t.Errorf("without a limit, the log is %+v, with the note %q", i, l.Status().Note)
+		}
+	})
+}
+
 func TestAppendIf(t *testing.T) {
 	withLog(t, func(t *testing.T, c *logCluster) {
 		ctx, l := t.Context(), c.add()

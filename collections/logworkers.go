@@ -243,7 +243,7 @@ func (w workersOps) PurgeFailed(ctx context.Context) (int, error) {
 // letters and [Progress.Lost]. Running handlers lose their jobs, but may overlap with the next handlers until they notice it.
 func (w workersOps) Seek(ctx context.Context, p Position) error { return w.group.Seek(ctx, p.at) }
 
-// Delete removes the group from the log, and reports whether it existed. Running calls of Take and RunPool fail with [ErrLost].
+// Delete removes the group from the log, and reports whether it existed. Running calls of Take, TakeLease and RunPool fail with [ErrLost].
 // A later call creates the group again.
 func (w workersOps) Delete(ctx context.Context) (bool, error) { return w.group.Delete(ctx) }
 

@@ -270,9 +270,9 @@ var ErrQuotaExceeded = fault.ErrQuotaExceeded
 // the collection beyond the limit fails with [ErrQuotaExceeded]. Writes that do not grow it, such as deletes, are never
 // rejected. By default there is no limit.
 //
-// The quota is stored in the collection and applies to all writers, including writers without the option. The writer
-// that most recently opened the collection with the option sets the quota and logs the change, so a node that restarts
-// with an old value restores that value. Quota(0) removes the limit. The option does not apply to readers, clients, locks and logs.
+// The quota is stored in the collection and applies to all writers, including writers without the option. A writer
+// applies the option when it opens, unless the quota was changed at run time, as with "mosaik collection configure".
+// Quota(0) removes the limit. The option does not apply to readers, clients, locks and logs.
 //
 // Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
 // first quota is stored once every member is reachable. Until then it applies only to this handle,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -75,6 +76,26 @@ func TestQuota(t *testing.T) {
 		open(2, collections.Quota(0))
 		awaitQuota(first, 0)
 		mustWrite[string](t)(first.Put(ctx, "e", value+value+value))
+	})
+}
+
+func TestQuotaOptionKeepsRunTimeChange(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		open := func(quota int64) *collections.Map[string, string] {
+			m := mustOpen[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m", collections.Quota(quota)))
+			time.Sleep(time.Minute)
+			return m
+		}
+		checkNoError(t, collectionadmin.Configure(t.Context(), open(1000), collectionadmin.Settings{Revision: 1}))
+		m := open(2000)
+		if got := m.Status().Quota; got != 2000 {
+			t.Errorf("after a change of the option, the quota is %d", got)
+		}
+		checkNoError(t, collectionadmin.Configure(t.Context(), m, collectionadmin.Settings{Revision: 2, Quota: new(int64(5000))}))
+		if got := open(2000).Status().Quota; got != 5000 {
+			t.Errorf("after a change at run time and a restart, the quota is %d", got)
+		}
 	})
 }
 

@@ -57,7 +57,7 @@ func publicLogInfo(i exchange.LogInfo) LogInfo {
 	workers := convertAll(i.Workers, func(w exchange.WorkersInfo) WorkersInfo {
 		return WorkersInfo{Progress(w.Progress), w.OrderBy, w.StopAtDeadLetter, JobPolicy(w.Policy), publicJobStats(w.Jobs), w.Note}
 	})
-	return LogInfo{i.Oldest, i.Next, i.OldestTime, i.Bytes, i.KeepBytes, i.KeepFor, i.KeepUnread, cursors, workers}
+	return LogInfo{i.Oldest, i.Next, i.OldestTime, i.Bytes, i.KeepBytes, i.KeepFor, i.KeepUnread, i.MaxBytes, cursors, workers}
 }
 
 // convertAll converts the elements of a slice. The result is nil if there are none.
@@ -109,13 +109,15 @@ type LogInfo struct {
 	Oldest, Next uint64
 	// OldestTime is the time of the oldest retained item. It is zero if the log is empty.
 	OldestTime time.Time
-	// Bytes is the size that KeepBytes limits. It includes expired items whose space has not been freed yet.
+	// Bytes is the size that KeepBytes or MaxBytes limits. It includes expired items whose space has not been freed yet.
 	Bytes int64
 	// KeepBytes and KeepFor are the limits in effect. Zero means no limit.
 	KeepBytes int64
 	KeepFor   time.Duration
 	// KeepUnread reports whether [KeepUnread] is in effect.
 	KeepUnread bool
+	// MaxBytes is the size at which a log without [KeepBytes] rejects appends with [ErrLogFull]. It is zero for other logs.
+	MaxBytes int64
 
 	// Cursors and Workers are sorted by name.
 	Cursors []CursorInfo

@@ -307,6 +307,8 @@ const (
 	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed,
 	// or that such items fill a log that keeps them.
 	CodeLogConsumerBehind Code = "log-consumer-behind"
+	// CodeLogNearLimit means that a log without a size limit is close to or at the 1 GiB at which it rejects appends.
+	CodeLogNearLimit Code = "log-near-limit"
 	// CodeLogItemsLost means that retention has removed items that a cursor or a worker group had not processed, or
 	// that a worker group has dropped dead letters.
 	CodeLogItemsLost Code = "log-items-lost"

@@ -14,10 +14,21 @@ type LogSummary struct {
 	KeepFor   float64 `json:"keep_for_ms,omitempty"`
 	// KeepUnread reports that the limits spare unprocessed items, and that the log rejects appends when it is full.
 	KeepUnread bool `json:"keep_unread,omitempty"`
+	// MaxBytes is the size at which a log without a size limit rejects appends. It is zero for other logs.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
 	// Consumers holds up to 32 cursors and worker groups, starting with those that are closest to losing items.
 	Consumers []LogConsumer `json:"consumers,omitempty"`
 	// Omitted is the number of further consumers.
 	Omitted int `json:"omitted,omitempty"`
+}
+
+// Warning describes that the log has reached the share [RetentionWarning] of MaxBytes. Otherwise it is empty.
+func (s LogSummary) Warning() string {
+	if s.MaxBytes == 0 || float64(s.Bytes) < RetentionWarning*float64(s.MaxBytes) {
+		return ""
+	}
+	return fmt.Sprintf("the log has no size limit that removes items, and has %d %% of the %d MiB at which it rejects appends; set KeepBytes or trim it",
+		100*s.Bytes/s.MaxBytes, s.MaxBytes>>20)
 }
 
 // LogConsumer describes a cursor or a worker group of a log.

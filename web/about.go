@@ -18,7 +18,7 @@ type about struct {
 }
 
 // features lists the features that every handler has.
-var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes", "slots"}
+var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes", "slots", "existing-consumers"}
 
 func aboutRoutes() []*route {
 	return []*route{

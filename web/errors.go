@@ -39,7 +39,7 @@ type problem struct {
 	Estimated bool   `json:"estimated,omitempty"`
 	// HistoryChanged is set if a position belongs to another history of a log.
 	HistoryChanged bool `json:"history_changed,omitempty"`
-	// LogFull is set if a log has no room for an append without removing unread items.
+	// LogFull is set if a log has no room for an append.
 	LogFull bool `json:"log_full,omitempty"`
 	// Next is the offset at which a log ends, if that has failed a conditional append.
 	Next uint64 `json:"next,omitempty"`

@@ -292,7 +292,8 @@ func digestOf(c *call) [sha256.Size]byte {
 		}
 	}
 	for _, p := range c.route.params {
-		if v, ok := c.params[p.name]; ok && p.name != waitParam.name && p.name != timeoutParam.name {
+		mayDiffer := p.name == waitParam.name || p.name == timeoutParam.name || p.name == existingParam.name
+		if v, ok := c.params[p.name]; ok && !mayDiffer {
 			add(p.name)
 			add(fmt.Sprint(v))
 		}

@@ -98,7 +98,7 @@ func runItemBatch(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(c.withWorker(ctx), w, batch)
+	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(c.withWorker(c.withExisting(ctx)), w, batch)
 	out := itemBatchResult{Jobs: []logJob{}, batchOutcome: batchOutcomeOf(result, extended), Trimmed: logProblem(result.Loss)}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))

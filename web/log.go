@@ -60,6 +60,7 @@ type logInfo struct {
 	Cursors    []cursorInfo  `json:"cursors"`
 	Workers    []workersInfo `json:"workers"`
 	KeepUnread bool          `json:"keep_unread,omitempty"`
+	MaxBytes   int64         `json:"max_bytes,omitempty"` // size at which a log without a size limit rejects appends
 }
 
 // positionSyntax ends the description of a parameter that is a position.
@@ -95,6 +96,9 @@ func logProblem(err error) *problem {
 		p := errorf(functions.OutOfRange, "%v", e).withStatus(http.StatusGone)
 		p.Lost, p.Oldest, p.Estimated = e.Lost, e.Oldest, e.Estimated
 		return p
+	}
+	if errors.Is(err, clientopt.ErrConsumerDeleted) { // Clients would retry after 409, the status of ErrLost.
+		return notFoundf(existingParam.name, "%v", err)
 	}
 	if errors.Is(err, collections.ErrLogFull) {
 		p := errorf(functions.ResourceExhausted, "%v", err).withStatus(http.StatusInsufficientStorage)
@@ -137,7 +141,7 @@ func showLog(ctx context.Context, c *call) (response, error) {
 
 func (c *call) logInfo(ctx context.Context) (logInfo, error) {
 	i, err := handleOf[*jsonLog](c).Info(ctx)
-	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}, i.KeepUnread}
+	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}, i.KeepUnread, i.MaxBytes}
 	for _, x := range i.Cursors {
 		out.Cursors = append(out.Cursors, cursorInfo{progressOf(x.Progress), x.Reader})
 	}

@@ -104,10 +104,11 @@ type failedItems struct {
 }
 
 var (
-	seekParam    = param{"to", stringParam, "The new position: " + positionSyntax + "."}
-	orderByParam = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
-	stopParam    = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group."}
-	startParam   = param{"start", stringParam, "Position at which a new group starts. The default is oldest."}
+	seekParam     = param{"to", stringParam, "The new position: " + positionSyntax + "."}
+	orderByParam  = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
+	stopParam     = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group."}
+	existingParam = param{"existing", boolParam, "Respond with 404 instead of creating the consumer. Send it after the first response, so that a deleted consumer does not repeat the log."}
+	startParam    = param{"start", stringParam, "Position at which a new group starts. The default is oldest."}
 )
 
 func cursorRoutes() []*route {
@@ -118,7 +119,7 @@ func cursorRoutes() []*route {
 		{method: "DELETE", path: cursor, summary: "Delete a cursor", serve: deleteConsumer, response: outcome{}, params: wait},
 		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekConsumer, response: outcome{}, params: []param{seekParam, timeoutParam}},
 		{method: "POST", path: cursor + "/acquire", summary: "Become the reader of a cursor; responds with 409 if it does not become free in time", serve: acquireCursor, response: heldCursor{}, claims: true,
-			params: []param{leaseParam, waitParam, timeoutParam}},
+			params: []param{leaseParam, waitParam, existingParam, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/commit", summary: "Store that an item and all earlier items are processed, and extend the lease", serve: commitCursor, response: outcome{}, repeatable: true,
 			params: []param{{"offset", uint64Param, "Offset of the last processed item."}, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/extend", summary: "Extend the lease of a cursor", serve: extendCursor, response: outcome{}, repeatable: true,
@@ -135,9 +136,9 @@ func workerRoutes() []*route {
 		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
 		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, stopParam, timeoutParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
-			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, timeoutParam}},
+			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, existingParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/batch", summary: "Extend, complete and claim several jobs without waiting", serve: runItemBatch, request: jobBatch{}, response: itemBatchResult{},
-			repeatable: true, params: []param{leaseParam, orderByParam, stopParam, startParam, timeoutParam}},
+			repeatable: true, params: []param{leaseParam, orderByParam, stopParam, startParam, existingParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/{id}/done", summary: "Complete a job", serve: doneJob, response: outcome{}, params: wait},
 		{method: "POST", path: group + "/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body, and apply the retry policy", serve: failItem, request: stringValue{}, response: outcome{},
@@ -184,6 +185,14 @@ func (c *call) startingWorkers() (*collections.Workers[collections.JSON], error)
 	return c.workers(collections.StartAt(start)), nil
 }
 
+// withExisting returns the context for a call that creates the consumer in the path, unless the request forbids that.
+func (c *call) withExisting(ctx context.Context) context.Context {
+	if queryParam(c.params, existingParam.name, false) {
+		return clientopt.WithExistingConsumer(ctx)
+	}
+	return ctx
+}
+
 // consumer has the methods that cursors and worker groups share.
 type consumer interface {
 	Seek(context.Context, collections.Position) error
@@ -227,7 +236,7 @@ func showCursor(ctx context.Context, c *call) (response, error) {
 func acquireCursor(ctx context.Context, c *call) (response, error) {
 	cursor := c.cursor()
 	var pinned []clientopt.Batch
-	lease, ok, err := cursor.AcquireLease(clientopt.CollectPinned(ctx, &pinned), c.params.lease(), c.params.wait())
+	lease, ok, err := cursor.AcquireLease(clientopt.CollectPinned(c.withExisting(ctx), &pinned), c.params.lease(), c.params.wait())
 	switch {
 	case err != nil:
 		return response{}, err
@@ -309,7 +318,7 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	more := false
-	j, ok, err := w.TakeLease(clientopt.WithMoreItems(c.withWorker(ctx), &more), c.params.lease(), c.params.wait())
+	j, ok, err := w.TakeLease(clientopt.WithMoreItems(c.withWorker(c.withExisting(ctx)), &more), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, err
 	}

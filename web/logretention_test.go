@@ -28,6 +28,32 @@ func TestLogRetentionAndTrim(t *testing.T) {
 	})
 }
 
+func TestLogInitialLimitReplacesDefault(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		c.want(0, 200, "", "POST logs/c", "1")
+		c.want(outsider, 200, `"max_bytes":1073741824`, "GET logs/c?strong", "")
+		c.want(outsider, 200, "", "PATCH logs/c/retention?initial", `{"keep_bytes": 2500}`)
+		c.want(outsider, 200, `"keep_bytes":2500,`, "GET logs/c?strong", "")
+	})
+}
+
+func TestLogExistingConsumer(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		c.want(0, 200, "", "POST logs/c/batch", "[1, 2]")
+		for _, x := range []struct{ consumer, action, body string }{
+			{"cursors/a", "acquire", ""},
+			{"workers/b", "take", ""},
+			{"workers/c", "jobs/batch", `{"worker": "w", "take": [1]}`},
+		} {
+			request := "POST logs/c/" + x.consumer + "/" + x.action + "?existing"
+			c.want(outsider, 404, "was deleted", request, x.body)
+			c.want(outsider, 404, "", "GET logs/c/"+x.consumer+"?strong", "")
+			c.want(0, 200, "", "POST logs/c/"+x.consumer+"/seek?to=oldest", "")
+			c.want(outsider, 200, `"offset":1`, request, x.body)
+		}
+	})
+}
+
 func TestLogConditionalAppend(t *testing.T) {
 	withCluster(t, []*kind{logKind}, func(c *cluster) {
 		c.once(200, `{"first":1,"last":2}`, "POST logs/c/batch?if_next=1", "[1, 2]")

@@ -197,7 +197,7 @@ type retentionFlags struct {
 
 // add adds the flags to cmd. logs describes what they apply to.
 func (f *retentionFlags) add(cmd *cobra.Command, logs string) {
-	cmd.Flags().StringVar(&f.bytes, "keep-bytes", "", "`size` beyond which "+logs+" removes its oldest items; a new log has 1GiB, and 0 removes the limit")
+	cmd.Flags().StringVar(&f.bytes, "keep-bytes", "", "`size` beyond which "+logs+" removes its oldest items; 0 keeps all items; without it, a new log rejects appends at 1GiB")
 	cmd.Flags().DurationVar(&f.age, "keep-for", 0, "age at which "+logs+" removes an item, such as 168h; 0 removes the limit")
 }
 

@@ -18,8 +18,8 @@ func addRetentionCommands(add addSubcommandFunc) {
 		}
 		return collection.Retention(cmd.Context(), c, limits)
 	})
-	retention.Long = `Changes the given settings, and prints the size and the retention of the log. A node that has one of
-these flags restores its value when it restarts, unless it also has --initial-retention.`
+	retention.Long = `Changes the given settings, and prints the size and the retention of the log. A change takes
+precedence over the flags and options with which nodes start later.`
 	flags.add(retention, "the log")
 
 	add("trim NETWORK NAME POSITION", "Remove the items before a position", func(cmd *cobra.Command, c collection.Config, args []string) error {
@@ -43,6 +43,7 @@ func (f *logRetentionFlags) add(cmd *cobra.Command, logs string) {
 	f.limits.add(cmd, logs)
 	cmd.Flags().BoolVar(&f.unread, "keep-unread", false, "make "+logs+" keep unprocessed items, and reject appends when it is full; --keep-unread=false ends that")
 	cmd.Flags().BoolVar(&f.initial, "initial-retention", false, "apply each of --keep-bytes, --keep-for and --keep-unread only if the log has never had that setting")
+	_ = cmd.Flags().MarkHidden("initial-retention") // fails only for an unknown flag
 }
 
 // options returns the options for the flags of cmd that are set.

@@ -462,7 +462,7 @@ groups:
           summary: "{{ $labels.collection }}: over 80% of the quota is used"
           description: >-
             Writes that would exceed the quota are rejected. Delete elements, or raise the quota if every node has
-            enough memory.
+            enough memory. A log has this limit until you set its retention with --keep-bytes.
             Manual: guide/collections.md, Limit the size
 
       - alert: MosaikJobsSetAside

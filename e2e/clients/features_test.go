@@ -7,11 +7,16 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"io"
 	"log"
+	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -31,7 +36,7 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool retention log listings"},
+		{python, "features", "collections pool retention trimmed deleted log listings"},
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
@@ -39,13 +44,42 @@ func TestFeatures(t *testing.T) {
 		{node, "ephemeral", "run"},
 		{python, "steps", "jobs stage aio changed"},
 		{node, "steps", "jobs stage changed"},
-		{node, "features", "collections pool retention log listings"},
+		{node, "features", "collections pool retention trimmed deleted log listings"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {
 				t.Parallel()
 				s.script(t, x.client, s.nodes[0].url, x.script, scenario).Finish()
 			})
+		}
+	}
+}
+
+// A server of v0.14 rejects the parameter existing. Pools must keep working there.
+func TestPoolsWithoutExistingParameter(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, 1, "")
+	target, err := url.Parse(s.nodes[0].url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	for _, c := range []client{python, node} {
+		var rejections atomic.Int64
+		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !r.URL.Query().Has("existing") {
+				proxy.ServeHTTP(w, r)
+				return
+			}
+			rejections.Add(1)
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusBadRequest)
+			io.WriteString(w, `{"code":"invalid_argument","message":"unknown parameter","field":"existing","effect":"none"}`)
+		}))
+		t.Cleanup(old.Close)
+		s.script(t, c, old.URL, "features", "trimmed").Finish()
+		if n := rejections.Load(); n < 1 || n > 3 {
+			t.Errorf("%s: the server has rejected %d requests, want at most one for each of three pools", c.extension, n)
 		}
 	}
 }

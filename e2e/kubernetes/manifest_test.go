@@ -171,7 +171,7 @@ spec:
 	}
 }
 
-// A log keeps 1 GiB by default. The store's reserve and its Raft and write-ahead logs take most of a second GiB.
+// A log holds up to 1 GiB by default. The store's reserve and its Raft and write-ahead logs take most of a second GiB.
 func TestVolumeHoldsDefaultLog(t *testing.T) {
 	size := find[appsv1.StatefulSet](t).Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage()
 	if want := resource.MustParse("2Gi"); size.Cmp(want) < 0 {

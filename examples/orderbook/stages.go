@@ -14,11 +14,13 @@ const (
 	servers = 3
 	// lease is how long the work of a crashed process waits before another process takes it over.
 	lease = 2 * time.Second
+	// logSize is the size beyond which a log removes its oldest items. Without it, a log would reject appends at 1 GiB.
+	logSize = 1 << 30
 )
 
 var (
-	orders   = collections.DefineLog[Order]("orders", collections.ExpectMembers(servers), collections.LeaseTime(lease))
-	fills    = collections.DefineLog[Fill]("fills", collections.ExpectMembers(servers), collections.LeaseTime(lease))
+	orders   = collections.DefineLog[Order]("orders", collections.ExpectMembers(servers), collections.KeepBytes(logSize), collections.LeaseTime(lease))
+	fills    = collections.DefineLog[Fill]("fills", collections.ExpectMembers(servers), collections.KeepBytes(logSize), collections.LeaseTime(lease))
 	balances = collections.DefineMap[string, int64]("balances", collections.ExpectMembers(servers))
 )
 

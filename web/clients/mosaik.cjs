@@ -65,7 +65,7 @@ class TrimmedError extends MosaikError {
   }
 }
 
-/** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
+/** A log has no room for an append. The message names the remedy, or the slowest consumer. */
 class LogFullError extends MosaikError {
   /** @param {MosaikError} error */
   constructor({ status, _body, effect }) {
@@ -3174,6 +3174,8 @@ class Transport {
     this.isStep = false;
     /** @type {Record<string, string>} */
     this.claimHeaders = {};
+    /** @type {Existence | undefined} set if the transport serves one run of a cursor or a worker group */
+    this.existence = undefined;
   }
 
   /** Return the timeout of each request that releases a grant after an interruption. */
@@ -3312,13 +3314,14 @@ class Transport {
     let key = new WriteKey(isTake);
     let age = stopwatch();
     const backoff = new Backoff();
+    const { existence } = this;
     const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({
       ...content,
       method: "POST",
       path,
-      query: { ...query, wait, timeout: 10_000 },
+      query: { ...query, ...existence?.query(), wait, timeout: 10_000 },
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
@@ -3347,6 +3350,7 @@ class Transport {
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           [unanswered, polledAt] = [true, performance.now()];
           const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
+          if (existence) existence.confirmed = true;
           if (grant?.waited_ms) {
             const waited = Math.min(grant.waited_ms, pollAge());
             age = () => pollAge() - waited;
@@ -3360,6 +3364,9 @@ class Transport {
           found ||= hasCode(e, "aborted");
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
+          if (existence?.noteRejection(e)) continue;
+          const isBusyOrBehind = hasCode(e, "aborted") || (e instanceof MosaikError && e.status === 410);
+          if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
             key.release(); // The key is used up.
             [key, age] = [new WriteKey(isTake), stopwatch()];
@@ -4057,6 +4064,7 @@ const pipelineDepth = 8; // batches in flight to a distant server
 
 /**
  * @typedef {{grant: any, age: () => number}} Claimed
+ * @typedef {Record<string, any>} Loss The items that a log has removed before any worker took them.
  * @typedef {{entry: {id: string, result?: unknown}, separately: () => Promise<void>}} Completion
  * @typedef {{worker: string, sequences: number[], sending?: Promise<void>}} Sender It has one batch in flight at a time. A
  *   claim is identified by worker, its index and its sequence number.
@@ -4074,7 +4082,7 @@ class JobBatcher {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #overlapTimer;
   #rejectedAt = -Infinity;
-  /** @type {((claimed?: Claimed) => void)[]} */
+  /** @type {((claimed?: Claimed | {loss: Loss}) => void)[]} */
   #waiters = [];
   /** @type {Completion[]} */
   #finished = [];
@@ -4096,7 +4104,10 @@ class JobBatcher {
     if (ready && performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
   }
 
-  /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
+  /**
+   * Return a job or a loss, or undefined if the next batch has neither for this worker.
+   * @returns {Promise<Claimed | {loss: Loss} | undefined>}
+   */
   take() {
     this.#schedule();
     return new Promise((resolve) => this.#waiters.push(resolve));
@@ -4151,7 +4162,8 @@ class JobBatcher {
       if (waiters.length + finished.length === 0) break;
       if (this.#waiters.length > 0) this.#startAnother();
       const age = stopwatch();
-      const { jobs, remaining } = await this.#send(sender, waiters.length, finished);
+      const { jobs, remaining, loss } = await this.#send(sender, waiters.length, finished);
+      if (loss) waiters.shift()?.({ loss }); // Such a batch has no jobs.
       waiters.forEach((resolve, i) => resolve(jobs[i] && { grant: jobs[i], age }));
       await Promise.all(remaining.map((completion) => completion.separately()));
     }
@@ -4161,7 +4173,7 @@ class JobBatcher {
   /**
    * Send one batch. Return the grants, and the completions that must be sent separately.
    * @param {Sender} sender @param {number} idle @param {Completion[]} finished
-   * @returns {Promise<{jobs: any[], remaining: Completion[]}>}
+   * @returns {Promise<{jobs: any[], remaining: Completion[], loss?: Loss}>}
    */
   async #send({ worker, sequences }, idle, finished) {
     const count = this.#draining.aborted ? 0 : Math.min(idle, this.backlog);
@@ -4171,12 +4183,12 @@ class JobBatcher {
     const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
     const age = stopwatch();
     let [mayHaveClaims, rejections] = [false, 0];
-    for (let backoff = new Backoff(), retried = false; ; retried = true) {
+    for (let backoff = new Backoff(), retried = false; ;) {
       try {
         const { value, repeated } = await this.#transport.send({
           method: "POST",
           path: this.#path + "/jobs/batch",
-          query: this.#query,
+          query: { ...this.#query, ...this.#transport.existence?.query() },
           headers: this.#transport.claimHeaders,
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
@@ -4187,11 +4199,12 @@ class JobBatcher {
           affinity: rejections > 0 ? { server: rejections % this.#transport.cluster.servers.length } : undefined,
         });
         if (count > 0) this.backlog = value.ready;
-        if (value.trimmed) console.warn(`${this.#path}: ${value.trimmed.message}`); // A log has removed unread items.
         // After a repetition, a job that is not held has most likely been completed by the first attempt.
         const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
-        return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
+        const remaining = finished.filter((_, i) => !settled.includes(value.done[i]));
+        return { jobs: value.jobs, remaining, loss: value.trimmed };
       } catch (e) {
+        if (this.#transport.existence?.noteRejection(e)) continue;
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
         const hasFinished = finished.length + this.#finished.length > 0; // Meanwhile, nothing renews their leases.
         const mustComplete = this.#draining.aborted || (hasFinished && age() > this.#query.lease / 4);
@@ -4205,6 +4218,7 @@ class JobBatcher {
           if (abandoned > 0) console.warn(`${abandoned} jobs may run again: ${e}`);
           return { jobs: [], remaining: [] };
         }
+        retried = true;
         await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#draining);
       }
     }
@@ -4213,6 +4227,36 @@ class JobBatcher {
 
 /** @param {unknown} result */
 const fitsBatch = (result) => result === undefined || encoded(result).length <= maxBatchedResult;
+
+
+// ---- javascript/existence.mjs
+
+// Keeps a running consumer of a log from creating its cursor or worker group again after a deletion.
+
+
+const existingRetryDelay = 60_000; // without the parameter after a server has rejected it
+
+/** Tracks whether a response has shown that the consumer exists. Later requests then fail if it is missing. */
+class Existence {
+  confirmed = false;
+  #rejectedAt = -Infinity;
+
+  /** Return the parameters for the next request that could create the consumer. @returns {{existing?: string}} */
+  query() {
+    const isSupported = performance.now() > this.#rejectedAt + existingRetryDelay;
+    return this.confirmed && isSupported ? { existing: "true" } : {};
+  }
+
+  /**
+   * Report whether the request must be repeated, because a server of v0.14 has rejected the parameter.
+   * @param {unknown} error
+   */
+  noteRejection(error) {
+    const rejected = error instanceof MosaikError && error.status === 400 && error.field === "existing";
+    if (rejected) this.#rejectedAt = performance.now();
+    return rejected;
+  }
+}
 
 
 // ---- javascript/pool.mjs
@@ -4274,7 +4318,8 @@ async function runWorkers(take, shutdown, { workers = 1, gracePeriod = 25_000, s
         if (task) await (draining.signal.aborted ? task.release() : process(task));
       }
     } catch (e) {
-      if (!draining.signal.aborted) failures.push(e);
+      const isReportedOnce = e instanceof TrimmedError;
+      if (!draining.signal.aborted || isReportedOnce) failures.push(e);
       draining.abort();
     }
   };
@@ -4924,8 +4969,9 @@ const maxLateResults = 256; // that a pool keeps; the oldest is dropped
  * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
  * @param {Transport} client @param {string} path @param {Record<string, any>} query of each take
  * @param {JobHandler} handler @param {JobPoolOptions} options
+ * @param {(loss: Loss) => void} [reportLoss] is given for a worker group, and may throw to stop the pool
  */
-async function runJobs(client, path, query, handler, options) {
+async function runJobs(client, path, query, handler, options, reportLoss) {
   const { lease = 30_000, timeout, processes, maxJobsPerChild, workers, gracePeriod, signal, ...unknown } = options;
   checkHandler(handler, options);
   for (const hook of ["onChildStart", "onChildExit"]) {
@@ -4933,6 +4979,7 @@ async function runJobs(client, path, query, handler, options) {
   }
   rejectUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
+  transport.existence = reportLoss && new Existence();
   transport.claimHeaders = await workerHeaders();
   const runner =
     typeof handler === "function"
@@ -4952,9 +4999,9 @@ async function runJobs(client, path, query, handler, options) {
     const claiming = transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining, { onProgress });
     const taken = await claiming.catch((e) => {
       if (!(e instanceof MosaikError) || e.status !== 410) throw e;
-      console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
+      return { loss: e._body };
     });
-    if (taken) batches.noteBacklog(taken.grant);
+    if ("grant" in taken) batches.noteBacklog(taken.grant);
     return taken;
   };
 
@@ -4970,6 +5017,7 @@ async function runJobs(client, path, query, handler, options) {
     try {
       const taken = await (batches.backlog ? batches.take() : polls.run(() => poll(batches, draining)));
       if (!taken) return undefined;
+      if ("loss" in taken) return void reportLoss?.(taken.loss);
       const { grant } = taken;
       if ("offset" in grant) Object.assign(grant, { key: grant.offset, enqueued: grant.time }); // an item of a log
       const claim = new Claim(transport, path + "/jobs", grant, taken.age);
@@ -5879,7 +5927,7 @@ class Log {
   }
 
   /**
-   * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
+   * Append items atomically, up to about 1 MiB. A full log throws a LogFullError.
    * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
   appendBatch(values, options) {
@@ -6071,16 +6119,23 @@ class Log {
    * start is the position of a new group, by default the oldest item. With stopAtDeadLetter, which the group stores, the
    * later items of a key wait until its dead letter is retried or purged.
    *
-   * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
+   * If the group has lost items, one pool drains and throws a TrimmedError, and the next one continues with the oldest item.
+   * With skipTrimmed, the pool logs a warning and continues instead.
+   *
+   * @param {string} name
+   * @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean, skipTrimmed?: boolean}} [options]
    * @returns {Workers<T>}
    */
-  workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
+  workers(name, { orderBy, start = "", stopAtDeadLetter, skipTrimmed = false, ...unknown } = {}) {
     rejectUnknownOptions("workers", unknown);
-    return new Workers(this.#transport, `${this.#path}/workers`, name, {
+    const query = {
       order_by: orderBy,
       stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
       start: positionText(start),
-    });
+    };
+    return new Workers(this.#transport, `${this.#path}/workers`, name, query, (loss) =>
+      this.#trimmed(loss, skipTrimmed),
+    );
   }
 }
 
@@ -6117,7 +6172,8 @@ class Consumer {
   }
 
   /**
-   * Delete the stored progress, and return whether there was any.
+   * Delete the stored progress, and return whether there was any. Running calls of runPool and run throw a MosaikError with
+   * the code "not_found". A later call creates the consumer.
    * @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async delete(options) {
@@ -6150,13 +6206,10 @@ class Cursor extends Consumer {
   hold(run, options) {
     const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
     rejectUnknownOptions("hold", unknown);
-    return withLease(
-      this._transport,
-      "cursor " + this.name,
-      this._path,
-      {},
-      { lease, wait, signal },
-      (claim, { from }) => run(heldCursor(this.#log, this.name, claim, from)),
+    const transport = new Transport(this._transport.cluster);
+    transport.existence = new Existence();
+    return withLease(transport, "cursor " + this.name, this._path, {}, { lease, wait, signal }, (claim, { from }) =>
+      run(heldCursor(this.#log, this.name, claim, from)),
     );
   }
 
@@ -6182,6 +6235,7 @@ class Cursor extends Consumer {
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
     const transport = new PoolTransport(this._transport.cluster);
+    transport.existence = new Existence();
     const { shutdown } = transport;
     const forget = onAbort(signal, () => shutdown.start(Infinity));
     /** @type {Parameters<typeof runBatches>[2]} */
@@ -6269,10 +6323,15 @@ function heldCursor(log, name, claim, committed) {
  */
 class Workers extends Consumer {
   #query;
+  #reportLoss;
 
-  /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
-  constructor(transport, parent, name, query) {
+  /**
+   * @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query
+   * @param {(loss: Loss) => void} reportLoss
+   */
+  constructor(transport, parent, name, query, reportLoss) {
     super(transport, parent, name);
+    this.#reportLoss = reportLoss;
     this.#query = query;
   }
 
@@ -6289,7 +6348,7 @@ class Workers extends Consumer {
 
   /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {
-    return runJobs(this._transport, this._path, this.#query, handler, options);
+    return runJobs(this._transport, this._path, this.#query, handler, options, this.#reportLoss);
   }
 
   /**

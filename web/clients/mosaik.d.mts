@@ -507,6 +507,10 @@ export type Claimed = {
     grant: any;
     age: () => number;
 };
+/**
+ * The items that a log has removed before any worker took them.
+ */
+export type Loss = Record<string, any>;
 export type Completion = {
     entry: {
         id: string;
@@ -869,7 +873,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     /** Append an item. @param {T} value @param {AppendOptions} [options] */
     append(value: T, options?: AppendOptions): Promise<Span>;
     /**
-     * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
+     * Append items atomically, up to about 1 MiB. A full log throws a LogFullError.
      * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
      */
     appendBatch(values: T[], options?: AppendOptions): Promise<Span>;
@@ -945,17 +949,22 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
      * start is the position of a new group, by default the oldest item. With stopAtDeadLetter, which the group stores, the
      * later items of a key wait until its dead letter is retried or purged.
      *
-     * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
+     * If the group has lost items, one pool drains and throws a TrimmedError, and the next one continues with the oldest item.
+     * With skipTrimmed, the pool logs a warning and continues instead.
+     *
+     * @param {string} name
+     * @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean, skipTrimmed?: boolean}} [options]
      * @returns {Workers<T>}
      */
-    workers(name: string, { orderBy, start, stopAtDeadLetter, ...unknown }?: {
+    workers(name: string, { orderBy, start, stopAtDeadLetter, skipTrimmed, ...unknown }?: {
         orderBy?: string;
         start?: Position;
         stopAtDeadLetter?: boolean;
+        skipTrimmed?: boolean;
     }): Workers<T>;
     #private;
 }
-/** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
+/** A log has no room for an append. The message names the remedy, or the slowest consumer. */
 export class LogFullError extends MosaikError {
     /** @param {MosaikError} error */
     constructor({ status, _body, effect }: MosaikError);
@@ -1505,8 +1514,11 @@ export class TrimmedError extends MosaikError {
  * @template {[any]} [Bound=[any]] must be omitted; see Queue
  */
 export class Workers<T extends Bound[0] = any, Bound extends [any] = [any]> extends Consumer {
-    /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
-    constructor(transport: Transport, parent: string, name: string, query: Record<string, any>);
+    /**
+     * @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query
+     * @param {(loss: Loss) => void} reportLoss
+     */
+    constructor(transport: Transport, parent: string, name: string, query: Record<string, any>, reportLoss: (loss: Loss) => void);
     /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
     runPool(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
     /**
@@ -1674,6 +1686,8 @@ declare class Transport {
     isStep: boolean;
     /** @type {Record<string, string>} */
     claimHeaders: Record<string, string>;
+    /** @type {Existence | undefined} set if the transport serves one run of a cursor or a worker group */
+    existence: Existence | undefined;
     /** Return the timeout of each request that releases a grant after an interruption. */
     withdrawTimeout(): number;
     /** Report whether the sender was told to stop, and has waited long enough for servers. */
@@ -1728,7 +1742,8 @@ declare class Consumer {
      */
     seek(to: Position, options?: ExtraOptions | undefined): Promise<void>;
     /**
-     * Delete the stored progress, and return whether there was any.
+     * Delete the stored progress, and return whether there was any. Running calls of runPool and run throw a MosaikError with
+     * the code "not_found". A later call creates the consumer.
      * @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
     delete(options?: ExtraOptions | undefined): Promise<boolean>;
@@ -1831,6 +1846,20 @@ declare class Cluster {
     client(): Promise<HTTPClient>;
     /** Read the CA file again, and return the client for the next attempt. It changes only with a valid file. */
     reloadCA(): Promise<HTTPClient>;
+    #private;
+}
+/** Tracks whether a response has shown that the consumer exists. Later requests then fail if it is missing. */
+declare class Existence {
+    confirmed: boolean;
+    /** Return the parameters for the next request that could create the consumer. @returns {{existing?: string}} */
+    query(): {
+        existing?: string;
+    };
+    /**
+     * Report whether the request must be repeated, because a server of v0.14 has rejected the parameter.
+     * @param {unknown} error
+     */
+    noteRejection(error: unknown): boolean;
     #private;
 }
 /** The wait of one call until the time "until". The owner must call close. */

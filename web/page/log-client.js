@@ -11,7 +11,7 @@ import { count } from "./format.js";
  * @typedef {{kind: "cursors" | "workers", name: string, offset: number, lag: number, lag_ms: number,
  *     retention_used: number, lost: number, reader?: string, taken?: number, failed?: number, note?: string}} Consumer
  * @typedef {{oldest: number, next: number, bytes: number, oldest_time?: string, keep_bytes: number, keep_for_ms: number,
- *     keep_unread?: boolean, cursors: object[], workers: object[]}} Info
+ *     keep_unread?: boolean, max_bytes?: number, cursors: object[], workers: object[]}} Info
  */
 
 const pageSize = 25;

@@ -176,7 +176,7 @@ function extentPanel(log) {
 		["Offsets", log.oldest < log.next ? `${log.oldest} to ${log.next - 1}` : `none; the next is ${log.next}`],
 		["Oldest item", timestamp(log.oldest_time)],
 		["Size", size(log.bytes)],
-		["Size limit", log.keep_bytes ? size(log.keep_bytes) : "none"],
+		["Size limit", log.keep_bytes ? size(log.keep_bytes) : log.max_bytes ? `rejects appends at ${size(log.max_bytes)}` : "none"],
 		["Age limit", log.keep_for_ms ? span(log.keep_for_ms) : "none"],
 		["Unread items", log.keep_unread && "kept; a full log rejects appends"],
 	]));

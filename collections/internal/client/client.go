@@ -289,10 +289,8 @@ func (s *Service) Kill() {
 	s.dialer.Close()
 }
 
-// RetentionCommand implements eventlog.Role. A client sets only the limits that were never set.
-func (*Client) RetentionCommand(_ context.Context, r engine.RetentionOptions) (replica.Command, error) {
-	return r.Command(false), nil
-}
+// ApplyOption implements eventlog.Role. A client sets only the settings that were never set.
+func (*Client) ApplyOption(context.Context, replica.Option) error { return nil }
 
 // IsSettled reports whether a write needs no commands before it, to declare the types or to fence earlier writes.
 func (cl *Client) IsSettled() bool { return cl.Declared.Load() && !cl.slots.hasAbandoned.Load() }

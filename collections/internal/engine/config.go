@@ -1,9 +1,11 @@
 package engine
 
 import (
-	"slices"
+	"context"
+	"errors"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -41,35 +43,56 @@ type RetentionOptions struct {
 	Initial LogRetention
 }
 
-// limitOps returns the operation that stores the limits on size and age, if there are any. Unless override is set, it keeps limits
-// that were set before.
-func (r LogRetention) limitOps(override bool) []replica.Op {
-	if !r.HasBytes && !r.HasAge {
-		return nil
-	}
-	if !r.HasBytes {
-		r.Bytes = -1
-	}
-	if !r.HasAge {
-		r.Age = -1
-	}
-	return []replica.Op{replica.SetRetentionOp(r.Bytes, r.Age, override)}
+// RetentionOption is one setting of RetentionOptions.
+type RetentionOption struct {
+	replica.Option
+	Initial bool // it is from InitialRetention
 }
 
-// Command returns the command that stores the settings. Unless override is set, it treats all of them as initial settings.
-func (o RetentionOptions) Command(override bool) replica.Command {
-	ops, protection := append(o.limitOps(override), o.Initial.limitOps(false)...), o.LogRetention
-	if !o.HasUnread {
-		protection, override = o.Initial, false
+// Options returns the requested settings in the order in which they must be stored. Each setting removes items at once, so the
+// protection of unread items starts before the limits change, and ends afterwards.
+func (o RetentionOptions) Options() (all []RetentionOption) {
+	add := func(s replica.Setting, has bool, value int64, hasInitial bool, initial int64) {
+		if !has {
+			value = initial
+		}
+		if has || hasInitial {
+			all = append(all, RetentionOption{replica.Option{Setting: s, Value: value}, !has})
+		}
 	}
-	// Each operation removes items at once, so the protection starts before the limits change and ends afterwards.
-	switch op := replica.SetKeepUnreadOp(protection.Unread, override); {
-	case protection.Unread:
-		ops = slices.Insert(ops, 0, op)
-	case protection.HasUnread:
-		ops = append(ops, op)
+	protects := o.Unread || (!o.HasUnread && o.Initial.Unread)
+	if protects {
+		add(replica.SettingKeepUnread, o.HasUnread, 1, o.Initial.HasUnread, 1)
+	}
+	add(replica.SettingKeepBytes, o.HasBytes, o.Bytes, o.Initial.HasBytes, o.Initial.Bytes)
+	add(replica.SettingKeepFor, o.HasAge, int64(o.Age), o.Initial.HasAge, int64(o.Initial.Age))
+	if !protects {
+		add(replica.SettingKeepUnread, o.HasUnread, 0, o.Initial.HasUnread, 0)
+	}
+	return all
+}
+
+// Command returns the command that changes the settings at run time.
+func (o RetentionOptions) Command() replica.Command {
+	var ops []replica.Op
+	for _, x := range o.Options() {
+		ops = append(ops, x.Op(!x.Initial))
 	}
 	return replica.NewCommand(0, ops...)
+}
+
+// StoreOption executes a command that stores a replica.Option. If the collection has no room for the option's source, the setting
+// is stored without it, and then counts as changed at run time.
+func (c *Collection) StoreOption(ctx context.Context, cmd replica.Command) error {
+	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
+	if err == nil {
+		err = fault.DeduplicationError(&results[0].Result)
+	}
+	if errors.Is(err, fault.ErrTooManySources) {
+		cmd.Identity = nil
+		_, err = c.Backend.ExecuteMany(ctx, cmd)
+	}
+	return err
 }
 
 // Kind describes a kind of collection.

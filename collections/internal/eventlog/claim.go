@@ -24,13 +24,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // A worker claims items in three steps: it waits at a member until the group has work (exchange.LogAwaitJobs), executes a claim, and
 // reads the claimed items (exchange.LogFetch). The handle's claimer then tracks, renews and settles them like the jobs of a queue.
 // During a backlog, a worker skips the first step. A distant client sends the other two together (exchange.LogFetchByClaim).
-
-var errWorkersDeleted = fault.NotApplied(fmt.Errorf("%w: the worker group was deleted", fault.ErrLost))
 
 // workers is the untyped part of Workers.
 type workers struct {
@@ -48,6 +47,8 @@ type workers struct {
 	mu sync.Mutex
 	// opened reports whether the group is known to exist. fresh is the replica.ClaimRequest.Fresh of the next claim.
 	opened, fresh bool
+	// pools is the number of running pools. They keep opened set, so that they never create the group a second time.
+	pools int
 	// ahead is the lookahead for the next claim, from the latest poll.
 	ahead replica.Lookahead
 	state claimState
@@ -114,6 +115,8 @@ func (w *workers) create(ctx context.Context, at logread.Position) (fresh bool, 
 		return false, fault.AsNotApplied(err)
 	case res.Problem == replica.QueueFull:
 		return false, errTooManyConsumers("worker group")
+	case res.Added > 0 && clientopt.ExistingConsumer(ctx):
+		return false, l.deleteAgain(ctx, replica.DeleteWorkers, "worker group", w.name)
 	case res.Problem == replica.CheckFailed:
 		return false, fault.Rejected(fmt.Errorf("worker group %q has dead letters whose keys have continued; retry or purge them before it can stop at dead letters", w.name))
 	case field != "" && res.Key == "":
@@ -140,14 +143,14 @@ func (w *workers) open(ctx context.Context) error {
 	return err
 }
 
-// forget records that the group was deleted. While calls are waiting, it leaves that to the claim loop.
+// forget records that the group was deleted. While calls are waiting or a pool is running, it leaves that to the claim loop.
 func (w *workers) forget() {
 	w.log.mu.Lock()
 	delete(w.log.stopsKeysWrites, w.name)
 	w.log.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.opened = w.opened && w.calls.Len() > 0
+	w.opened = w.opened && (w.calls.Len() > 0 || w.pools > 0)
 	w.state = needsPoll
 }
 
@@ -163,7 +166,7 @@ func (w *workers) claimCommand(worker string, ahead replica.Lookahead, leases []
 // claimsOf decodes the result of a claim, and logs a loss.
 func (w *workers) claimsOf(res *exchange.Reply) (claims replica.Claims, err error) {
 	if res.Problem == replica.CheckFailed {
-		return claims, errWorkersDeleted
+		return claims, errConsumerDeleted("worker group", w.name)
 	}
 	if err := wirefmt.Decode([]byte(res.Key), &claims); err != nil {
 		return claims, fmt.Errorf("collections: %w: the result of a claim: %w", groups.ErrOutcomeUnknown, err)
@@ -318,7 +321,8 @@ func (w *itemClaims) endClaim(slot replica.Identity, more bool) {
 	}
 }
 
-// failure returns the error for the waiting calls, or nil if err is nil. After an error, the next call opens the group again.
+// failure returns the error for the waiting calls, or nil if err is nil. After an error, the next call opens the group again,
+// unless a pool is running.
 func (w *itemClaims) failure(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -328,7 +332,7 @@ func (w *itemClaims) failure(ctx context.Context, err error) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.opened, w.state = false, needsPoll
+	w.opened, w.state = w.opened && w.pools > 0, needsPoll
 	return fault.AsNotApplied(err)
 }
 
@@ -338,7 +342,7 @@ func (l *Log) awaitJobs(ctx context.Context, w *workers, x *exchange.LogAwaitJob
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err == nil && x.Missing && w.opened { // if this handle has deleted the group, the next call creates it again
-		err = errWorkersDeleted
+		err = errConsumerDeleted("worker group", w.name)
 	}
 	return err
 }
@@ -407,6 +411,15 @@ func (w *workers) refOf(c replica.ItemClaim) replica.JobRef {
 
 // RunPool implements Workers.RunPool.
 func (w *workers) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue.TakeFunc) error {
+	w.mu.Lock()
+	w.pools++
+	w.mu.Unlock()
+	defer func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.pools--
+		w.opened = w.opened && w.pools > 0
+	}()
 	return w.log.claimer.RunPool(ctx, pool, take)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,8 +39,8 @@ type cursorGrant struct {
 }
 
 // acquire makes the bearer of a credential the active reader. It returns nil without an error if another reader stays active
-// for the duration of wait.
-func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, lease, wait time.Duration) (*cursorGrant, error) {
+// for the duration of wait. It creates the cursor only while *existed is false, and sets *existed once it has seen the cursor.
+func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, lease, wait time.Duration, existed *bool) (*cursorGrant, error) {
 	if c.invalid != nil {
 		return nil, c.invalid
 	}
@@ -48,6 +49,9 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 	defer cancel()
 	for {
 		start, err := l.locate(ctx, logread.Position{})
+		if err == nil && *existed {
+			err = c.checkExists(ctx)
+		}
 		if err != nil {
 			return nil, fault.AsNotApplied(err)
 		}
@@ -58,7 +62,11 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 			return nil, err
 		case res.Problem == replica.QueueFull:
 			return nil, errTooManyConsumers("cursor")
-		case res.OK:
+		case *existed && res.Added > 0 && !res.Replayed: // the cursor was deleted after checkExists
+			return nil, l.deleteAgain(ctx, replica.DeleteCursor, "cursor", c.name)
+		}
+		*existed = true
+		if res.OK {
 			g.ref.History = res.CursorHistory()
 			g.offset = res.Offset()
 			g.fresh = res.Added > 0 && start.At.Offset < start.End
@@ -79,6 +87,18 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 		}
 		l.coll.Backend.Sleep(ctx, claiming.ContentionDelay) // the member's state or clock may differ from the leader's
 	}
+}
+
+// checkExists returns an error if the log lacks the cursor.
+func (c *cursor) checkExists(ctx context.Context) error {
+	x := new(exchange.LogInspect)
+	if err := c.log.call(ctx, x, exchange.ModeOf(false)); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(x.Info.Cursors, func(i exchange.CursorInfo) bool { return i.Name == c.name }) {
+		return errConsumerDeleted("cursor", c.name)
+	}
+	return nil
 }
 
 // send executes an operation of a reader.
@@ -118,7 +138,7 @@ type cursorReader struct {
 type readFunc func(ctx context.Context, r *cursorReader, s *logread.Scan) error
 
 func (c *cursor) Tail(ctx context.Context, yield ItemFunc) {
-	err := holdCursor(ctx, c, func(ctx context.Context, r *cursorReader, s *logread.Scan) error {
+	err := holdCursor(ctx, c, new(false), func(ctx context.Context, r *cursorReader, s *logread.Scan) error {
 		var lost error
 		err := c.log.scan(ctx, s, true, func(item *RawItem, err error) bool {
 			item.Reader, lost = r, r.awaitLease(ctx)
@@ -131,15 +151,15 @@ func (c *cursor) Tail(ctx context.Context, yield ItemFunc) {
 	}
 }
 
-// holdCursor waits until the caller is the active reader, and calls read.
-func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
+// holdCursor waits until the caller is the active reader, and calls read. See acquire for existed.
+func holdCursor(ctx context.Context, c *cursor, existed *bool, read readFunc) error {
 	l := c.log
 	credential := leasing.ForGrant(l.coll.Local.Access.Group, c.name, nil)
 	r := &cursorReader{cursor: c, ref: credential.CursorRef(), renewed: make(chan struct{}, 1)}
 	var g *cursorGrant
 	maybeGranted := false
 	err := l.persist(ctx, func() (err error) {
-		g, err = c.acquire(ctx, credential, l.lease, math.MaxInt64)
+		g, err = c.acquire(ctx, credential, l.lease, math.MaxInt64, existed)
 		maybeGranted = maybeGranted || errors.Is(err, groups.ErrOutcomeUnknown)
 		return err
 	})
@@ -331,7 +351,7 @@ func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (C
 		return CursorLease{}, false, err
 	}
 	credential := leasing.ForGrant(c.log.coll.Local.Access.Group, c.name, identity)
-	g, err := c.acquire(ctx, credential, min(lease, engine.MaxLease), max(wait, 0))
+	g, err := c.acquire(ctx, credential, min(lease, engine.MaxLease), max(wait, 0), new(clientopt.ExistingConsumer(ctx)))
 	if g == nil {
 		return CursorLease{}, false, err
 	}

@@ -41,8 +41,9 @@ func (c *cursor) Run(ctx context.Context, batchSize int, handle BatchHandler) er
 	if s.batchSize < 1 {
 		return fmt.Errorf("collections: BatchSize: %d is not positive", s.batchSize)
 	}
+	existed := false
 	for {
-		err := holdCursor(node.WithWork(ctx), c, s.read)
+		err := holdCursor(node.WithWork(ctx), c, &existed, s.read)
 		switch {
 		case ctx.Err() != nil:
 			return nil

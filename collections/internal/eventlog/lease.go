@@ -3,6 +3,7 @@ package eventlog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -27,8 +28,15 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 	lease = min(lease, engine.MaxLease)
 	for deadline := time.Now().Add(min(wait, engine.MaxLease)); ; {
 		x := &exchange.LogAwaitJobs{Name: w.name, Demand: 1, Wait: min(max(time.Until(deadline), 0), exchange.LogPollTimeout), Strong: true, Identity: identity}
+		mayCreate := !clientopt.ExistingConsumer(ctx)
+		if mayCreate { // a poll that waits could not tell a deletion from a group that has never existed
+			x.Wait = 0
+		}
 		if err := w.log.awaitOrCreate(ctx, w, x); err != nil {
 			return "", nil, fault.AsNotApplied(err)
+		}
+		if mayCreate {
+			ctx = clientopt.WithExistingConsumer(ctx)
 		}
 		if !x.Ready && !time.Now().Before(deadline) {
 			return "", nil, nil
@@ -65,6 +73,9 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 		return err
 	}
 	w.forget()
+	if clientopt.ExistingConsumer(ctx) {
+		return errConsumerDeleted("worker group", w.name)
+	}
 	if err := w.open(ctx); err != nil {
 		return err
 	}
@@ -94,7 +105,7 @@ func (w *workers) addStopsKeys(ctx context.Context) error {
 		return nil
 	}
 	_, err := w.create(ctx, w.options.Start)
-	if err != nil && (fault.IsTransient(err) || ctx.Err() != nil) {
+	if err != nil && (fault.IsTransient(err) || ctx.Err() != nil || errors.Is(err, clientopt.ErrConsumerDeleted)) {
 		return fault.AsNotApplied(err)
 	}
 	if l.recordStopsKeys(w.name, err) {

@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/monotime"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // MaxAppendBytes limits the encoded items of one append.
@@ -67,8 +68,8 @@ type Log struct {
 type Role interface {
 	// Prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
 	Prepare(context.Context) error
-	// RetentionCommand returns the command that stores the retention of the handle's options.
-	RetentionCommand(context.Context, engine.RetentionOptions) (replica.Command, error)
+	// ApplyOption replaces the value that an earlier option has stored.
+	ApplyOption(context.Context, replica.Option) error
 }
 
 // TrimmedFunc returns the error for lost items, which is the TrimmedError of package collections.
@@ -216,6 +217,23 @@ func errTooManyConsumers(what string) error {
 	return fault.Rejected(fmt.Errorf("the log has reached its limit of %d %ss; delete one that is not in use", replica.MaxConsumers, what))
 }
 
+// errConsumerDeleted reports that the cursor or the worker group of a running consumer no longer exists. Creating it again would
+// repeat the whole log.
+func errConsumerDeleted(what, name string) error {
+	return fault.NotApplied(fmt.Errorf("%w: %s %q %w", fault.ErrLost, what, name, clientopt.ErrConsumerDeleted))
+}
+
+// deleteAgain removes a consumer that this handle has created just after its deletion, because the operations that open a
+// consumer have no condition. It returns errConsumerDeleted.
+func (l *Log) deleteAgain(ctx context.Context, act replica.Action, what, name string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.coll.Timeout(engine.ShutdownTimeout))
+	defer cancel()
+	if _, err := l.execute(ctx, replica.Op{Act: act, Key: replica.Text(name)}); err != nil {
+		return fmt.Errorf("%w, and may exist again: %s", errConsumerDeleted(what, name), err)
+	}
+	return errConsumerDeleted(what, name)
+}
+
 // seek moves a cursor or a worker group to a position.
 func (l *Log) seek(ctx context.Context, act replica.Action, name string, p logread.Position) (*exchange.Reply, error) {
 	x, err := l.locateStart(ctx, p)
@@ -235,35 +253,6 @@ func (l *Log) seek(ctx context.Context, act replica.Action, name string, p logre
 
 // Span mirrors the type of package collections, which documents the fields.
 type Span struct{ First, Last uint64 }
-
-// storeRetention stores the limits of the handle's options, unless it has done so.
-func (l *Log) storeRetention(ctx context.Context) error {
-	if l.retentionStored.Load() {
-		return nil
-	}
-	if err := engine.Acquire(ctx, l.retentionSem); err != nil {
-		return err
-	}
-	defer func() { <-l.retentionSem }()
-	if l.retentionStored.Load() {
-		return nil
-	}
-	cmd, err := l.role.RetentionCommand(ctx, l.retention)
-	if err == nil {
-		_, _, err = l.coll.Apply(ctx, cmd)
-	}
-	l.retentionStored.Store(err == nil)
-	return fault.AsNotApplied(err)
-}
-
-// SetRetention implements Handle.
-func (l *Log) SetRetention(ctx context.Context, r engine.RetentionOptions) error {
-	if err := l.storeRetention(ctx); err != nil { // the handle's options must not take effect later
-		return err
-	}
-	_, _, err := l.coll.ApplyIdentified(ctx, r.Command(true))
-	return err
-}
 
 // Trim implements Handle.
 func (l *Log) Trim(ctx context.Context, before logread.Position) error {

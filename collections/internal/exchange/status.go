@@ -65,6 +65,7 @@ type LogInfo struct {
 	KeepBytes    int64
 	KeepFor      time.Duration
 	KeepUnread   bool
+	MaxBytes     int64
 	Cursors      []CursorInfo
 	Workers      []WorkersInfo
 }

@@ -73,9 +73,9 @@ type Opened interface {
 	Handle
 	// NewClaimer returns the claimer for a writer of a queue or for a log.
 	NewClaimer(*engine.Config) *jobqueue.Claimer
-	// Prepare and RetentionCommand implement eventlog.Role.
+	// Prepare and ApplyOption implement eventlog.Role.
 	Prepare(context.Context) error
-	RetentionCommand(context.Context, engine.RetentionOptions) (replica.Command, error)
+	ApplyOption(context.Context, replica.Option) error
 }
 
 // Txn adds what only a *txn can do.
@@ -113,6 +113,8 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 	}
 	if s.KeepBytes != nil {
 		ops = append(ops, replica.SetRetentionOp(*s.KeepBytes, -1, true))
+	} else if s.Reset && c.Kind == engine.KindLog { // the offsets continue, so the next append would not find a new log
+		ops = append(ops, replica.UnsetKeepBytesOp())
 	}
 	if s.KeepFor != nil {
 		ops = append(ops, replica.SetRetentionOp(-1, *s.KeepFor, true))

@@ -35,9 +35,10 @@ func (c *replicaView) logLength() int {
 // describeLog adds the state of a log to a status.
 func (c *replicaView) describeLog(s *exchange.Status) {
 	s.Log, _ = c.logInfo(c.Lifetime, groups.Weak) // a closed handle has no state
+	s.AddNote(status.LogSummary{Bytes: s.Log.Bytes, MaxBytes: s.Log.MaxBytes}.Warning())
 	for _, consumer := range consumersOf(&s.Log) {
 		if warning := consumer.Warning(); warning != "" {
-			s.Note = warning
+			s.AddNote(warning)
 			return
 		}
 	}
@@ -90,7 +91,7 @@ func (i *instance) logSummary(timeout time.Duration) *status.LogSummary {
 		all := consumersOf(&info)
 		n := min(len(all), maxStatusConsumers)
 		i.metrics.log.Store(&status.LogSummary{
-			Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepUnread: info.KeepUnread,
+			Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepUnread: info.KeepUnread, MaxBytes: info.MaxBytes,
 			KeepFor: float64(info.KeepFor.Milliseconds()), Consumers: slices.Clone(all[:n]), Omitted: len(all) - n,
 		})
 	}
@@ -100,7 +101,7 @@ func (i *instance) logSummary(timeout time.Duration) *status.LogSummary {
 // logMetrics describes the metrics of logs, and returns a function that collects them. All replicas report the same values.
 func logMetrics(s *metric.Set[instance]) func(metric.Key, *instance, chan<- prometheus.Metric) {
 	appended := s.Desc("log_items_total", "Items that any node has appended to the log.")
-	keepBytes := s.Desc("log_keep_bytes", "Limit on size_bytes of a log; zero if there is none.")
+	keepBytes := s.Desc("log_keep_bytes", "Size beyond which a log removes its oldest items; zero if there is none.")
 	consumer := func(name, help string) *prometheus.Desc { return s.Desc(name, help, "kind", "consumer") }
 	lag := consumer("log_lag_items", "Items that a cursor or a worker group has not processed yet.")
 	lagTime := consumer("log_lag_seconds", "Age of the oldest item that a cursor or a worker group has not processed yet.")
@@ -135,6 +136,7 @@ func logMetrics(s *metric.Set[instance]) func(metric.Key, *instance, chan<- prom
 func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistency) (info exchange.LogInfo, err error) {
 	var admitted, needed []uint64 // replica.Workers.Next and Needed of each group
 	v, err := c.viewLog(ctx, consistency, func(m *stateMachine) {
+		info.MaxBytes = m.data.Log().MaxBytes()
 		now := c.Now()
 		for name, x := range m.data.Log().Cursors() {
 			if !x.Held(now) {
@@ -155,6 +157,9 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 	})
 	if err != nil {
 		return exchange.LogInfo{}, err
+	}
+	if info.MaxBytes > 0 { // no size limit removes items
+		v.KeepBytes = 0
 	}
 	v.ReadBestEffort()
 	info.Oldest, _ = v.Oldest(v.Read, v.Now)

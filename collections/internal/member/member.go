@@ -107,7 +107,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	c.StartLifetime(context.Background())
 	if o.Quota != nil && !reader && !k.IsLock() && k != engine.KindLog {
 		c.pendingQuota.Store(o.Quota)
-		c.Tasks.Go(func() { c.storeQuota(*o.Quota, logger) })
+		c.Tasks.Go(func() { c.storeQuota(*o.Quota) })
 	}
 	c.Tasks.Go(func() {
 		err := c.group.When().Online(c.Lifetime)
@@ -258,23 +258,22 @@ func (c *member) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*e
 	return res.Values, err
 }
 
-// RetentionCommand implements eventlog.Role. A member overrides the stored limits, and logs each change.
-func (c *member) RetentionCommand(ctx context.Context, r engine.RetentionOptions) (replica.Command, error) {
-	var bytesSet, ageSet bool
-	v, err := c.viewLog(ctx, groups.Strong, func(m *stateMachine) { bytesSet, ageSet = m.data.Log().RetentionSet() })
-	if err != nil {
-		return replica.Command{}, err
+// ApplyOption stores the value of an option, unless its setting was changed at run time. It implements eventlog.Role.
+func (c *member) ApplyOption(ctx context.Context, o replica.Option) error {
+	var cmd replica.Command
+	var applies bool
+	var stored int64
+	err := c.runQuery(ctx, queryFunc(func(m *stateMachine) {
+		cmd, applies = m.data.OptionCommand(o)
+		stored = m.data.Setting(o.Setting)
+	}), groups.Strong)
+	if err == nil && applies {
+		err = c.StoreOption(ctx, cmd)
 	}
-	if r.HasBytes && bytesSet && r.Bytes != v.KeepBytes {
-		c.NewLogger().Warn("this node changes the size limit of a log", "from", v.KeepBytes, "to", r.Bytes)
+	if err == nil && !applies && stored != o.Value {
+		c.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option", "option", o.Setting, "value", o.Value, "stored", stored)
 	}
-	if r.HasAge && ageSet && r.Age != v.KeepFor {
-		c.NewLogger().Warn("this node changes the age limit of a log", "from", v.KeepFor, "to", r.Age)
-	}
-	if r.HasUnread && !r.Unread && v.KeepUnread {
-		c.NewLogger().Warn("this node ends the protection of the unread items of a log")
-	}
-	return r.Command(true), nil
+	return err
 }
 
 // proxy is the backend that executes the requests of all clients with the same types. It borrows the group and the lifetime of

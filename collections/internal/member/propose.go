@@ -47,7 +47,8 @@ type proposalResult struct {
 // propose admits a proposal and executes it in the group. Every command of this node reaches the group through propose.
 func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, err error) {
 	reserved, err := c.admit(ctx, p)
-	if p.kind == callerWrite && (errors.Is(err, fault.ErrQuotaExceeded) || errors.Is(err, fault.ErrQueueFull)) {
+	lacksRoom := errors.Is(err, fault.ErrQuotaExceeded) || errors.Is(err, fault.ErrQueueFull) || errors.Is(err, fault.ErrLogFull)
+	if p.kind == callerWrite && lacksRoom {
 		res.Value, res.Index, err = c.RecordedOr(ctx, p.command.Identity, err)
 		return res, err
 	}
@@ -137,6 +138,11 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 	}
 	if err := c.checkDeleted(ctx, p); err != nil {
 		return 0, fault.AsNotApplied(err)
+	}
+	if c.Kind == engine.KindLog {
+		if err := c.admitAppends(ctx, p); err != nil {
+			return 0, err
+		}
 	}
 	switch p.kind {
 	case control, controlBatch, receivedPush:

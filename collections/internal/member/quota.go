@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -16,7 +15,7 @@ import (
 
 // usage tracks the size of a collection on this node. It is safe for concurrent use.
 type usage struct {
-	// size and quota mirror the replica as of the latest command, in bytes.
+	// size and quota mirror the replica as of the latest command, in bytes. The quota of a log is its replica.Log.MaxBytes.
 	size, quota metric.Number
 
 	// mu guards the following fields.
@@ -134,31 +133,21 @@ func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err er
 
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
 func (c *replicaView) effectiveQuota() int64 {
+	if c.Kind == engine.KindLog { // see admitAppends
+		return 0
+	}
 	if own := c.pendingQuota.Load(); own != nil {
 		return *own
 	}
 	return c.instance.usage.quota.Get()
 }
 
-// storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
-func (c *member) storeQuota(quota int64, logger *slog.Logger) {
-	for c.tryStoreQuota(quota, logger) != nil {
+// storeQuota applies the handle's quota to the collection. It retries until it succeeds or the handle closes.
+func (c *member) storeQuota(quota int64) {
+	for c.ApplyOption(c.Lifetime, replica.Option{Setting: replica.SettingQuota, Value: quota}) != nil {
 		if !c.Sleep(c.Lifetime, engine.PollInterval) {
 			return
 		}
 	}
 	c.pendingQuota.Store(nil)
-}
-
-func (c *member) tryStoreQuota(quota int64, logger *slog.Logger) error {
-	err := c.Strong(c.Lifetime)
-	stored := c.instance.usage.quota.Get()
-	if err != nil || stored == quota {
-		return err
-	}
-	_, err = c.propose(c.Lifetime, &proposal{kind: control, command: replica.NewCommand(0, replica.SetQuotaOp(quota))})
-	if err == nil && stored != 0 {
-		logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
-	}
-	return err
 }

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// DefaultKeepBytes is the size limit of a log until a SetRetention changes it. It must not change, because replicas of
-	// all releases must agree on it. The same holds for the following constants.
+	// DefaultKeepBytes is the size limit of a log until a SetRetention changes it; see also logmax.go. It must not change, because
+	// replicas of all releases must agree on it. The same holds for the following constants.
 	DefaultKeepBytes = 1 << 30
 
 	// A part holds an eighth of the size limit, within these bounds in bytes. It is larger if one item needs that.
@@ -275,9 +275,6 @@ func (l *Log) enforceLimits(r *Replica) {
 func (l *Log) isExtendedBy(age time.Duration) bool {
 	return l.KeepFor > 0 && (age == 0 || age > l.KeepFor)
 }
-
-// RetentionSet reports whether each limit has been set explicitly.
-func (l *Log) RetentionSet() (bytes, age bool) { return l.bytesSet, l.ageSet }
 
 // sealDue returns when the tail is sealed because of its age, or zero if it never is.
 func (l *Log) sealDue() (due int64) {

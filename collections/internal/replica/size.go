@@ -4,9 +4,14 @@ package replica
 // command has removed yet.
 func (r *Replica) Size() int64 { return r.size }
 
-// Quota returns the limit on Size, or zero if there is none. Writers enforce it before they propose a command. Apply
+// Quota returns the limit on Size, or zero if there is none; for a log, see [Log.MaxBytes]. Writers enforce it before they propose a command. Apply
 // does not, so that replicas of all releases have the same rows.
-func (r *Replica) Quota() int64 { return r.quota }
+func (r *Replica) Quota() int64 {
+	if l, ok := r.rows.(*Log); ok {
+		return l.MaxBytes()
+	}
+	return r.quota
+}
 
 // account adds the effect of a change to the size.
 func (r *Replica) account(c *Change) {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
@@ -237,7 +238,7 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 	}
 	for _, id := range ids {
 		rec, ok := t.get(id)
-		if !ok || rec.mode != BySource || id == ConfigurationSource {
+		if !ok || rec.mode != BySource || isInternalSource(id) {
 			continue
 		}
 		t.remove(&rec)
@@ -248,6 +249,11 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 		t.removeItemTimes(sequenceRange{id, 0, math.MaxUint64})
 		res.OK, res.Count = true, res.Count+1
 	}
+}
+
+// isInternalSource reports whether a source belongs to the settings of the collection. Users can neither list nor delete it.
+func isInternalSource(id RecordID) bool {
+	return id == ConfigurationSource || slices.Contains(optionSources[:], id)
 }
 
 // sourceRecords returns the records of the sources from an id on.
@@ -289,7 +295,7 @@ func (r *Replica) Sources(after []byte) iter.Seq[Source] {
 			return
 		}
 		for rec := range r.dedup.sourceRecords(string(after)) {
-			if rec.id == ConfigurationSource || bytes.Equal(rec.id[:], after) {
+			if isInternalSource(rec.id) || bytes.Equal(rec.id[:], after) {
 				continue
 			}
 			s, _ := r.dedup.sources.Get(string(rec.id[:]))

@@ -124,6 +124,49 @@ const scenarios = {
     equal([await events.append(item), (await events.info()).oldest], [{ first: 3, last: 3 }, 2]);
   },
 
+  async trimmed() {
+    await net.createCollection("log", "js-trimmed");
+    const events = net.log("js-trimmed");
+    const offsets = (first, last) => Array.from({ length: last - first + 1 }, (_, i) => first + i);
+    await events.appendBatch(offsets(1, 40));
+    for (const name of ["strict", "skipping"]) await events.workers(name).seek("oldest");
+    await events.trim(3);
+    const [seen, stop] = [[], new AbortController()];
+    const handle = async ({ key }) => {
+      seen.push(key);
+      if (key === 5) await events.trim(30); // The pool has a backlog, so a batch reports this loss.
+      if (key === 40) stop.abort();
+    };
+    for (const oldest of [3, 30]) {
+      await assert.rejects(events.workers("strict").runPool(handle, { signal: stop.signal }), {
+        name: "TrimmedError",
+        oldest,
+      });
+    }
+    await events.workers("skipping", { skipTrimmed: true }).runPool(handle, { signal: stop.signal });
+    equal(seen, [3, 4, 5, ...offsets(30, 40)]);
+  },
+
+  async deleted() {
+    await net.createCollection("log", "js-deleted");
+    const events = net.log("js-deleted");
+    await events.appendBatch([1, 2, 3]);
+    for (const [consumer, run] of [
+      [events.workers("mail"), "runPool"],
+      [events.cursor("mail"), "run"],
+    ]) {
+      const stop = new AbortController();
+      let calls = 0;
+      const handle = () => (++calls > 1 ? stop.abort() : consumer.delete());
+      await assert.rejects(consumer[run](handle, { signal: stop.signal }), {
+        code: "not_found",
+        message: /was deleted/,
+      });
+      const { workers, cursors } = await events.info();
+      equal([calls, workers, cursors], [1, [], []]);
+    }
+  },
+
   async log() {
     equal((await net.createCollection("log", "js-log", { keepFor: 3_600_000 })).keepFor, 3_600_000);
     const events = net.log("js-log");

@@ -128,6 +128,65 @@ def retention() -> None:
     equal((events.append(item), events.info()["oldest"]), (mosaik.Span(3, 3), 2))
 
 
+def trimmed() -> None:
+    net.create_collection("log", "py-trimmed")
+    events = net.log("py-trimmed")
+    events.append_batch(range(1, 41))
+    for name in ("strict", "skipping"):
+        events.workers(name).seek("oldest")
+    events.trim(3)
+    seen, stop = [], threading.Event()
+
+    def handle(job: mosaik.Job) -> None:
+        seen.append(job.key)
+        if job.key == 5:  # The pool has a backlog, so a batch reports this loss.
+            events.trim(30)
+        if job.key == 40:
+            stop.set()
+
+    for oldest in (3, 30):
+        try:
+            events.workers("strict").run_pool(handle, stop=stop)
+            raise AssertionError(f"the pool has skipped to offset {oldest}")
+        except mosaik.TrimmedError as e:
+            equal(e.oldest, oldest)
+    events.workers("skipping", skip_trimmed=True).run_pool(handle, stop=stop)
+    equal(seen, [3, 4, 5, *range(30, 41)])
+
+
+def deleted() -> None:
+    net.create_collection("log", "py-deleted")
+    events = net.log("py-deleted")
+    events.append_batch([1, 2, 3])
+    workers, cursor, seen = events.workers("mail"), events.cursor("mail"), []
+
+    def loop(handle: Any) -> None:
+        for job in workers.jobs():
+            handle(job)
+
+    def takes(handle: Any) -> None:
+        while True:
+            handle(workers.take())
+
+    def handle(consumer: Any) -> None:
+        seen.append(1)
+        assert len(seen) == 1, "the deleted consumer has returned"
+        consumer.delete()
+
+    for consumer, run in (
+        (workers, workers.run_pool),
+        (workers, loop),
+        (events.workers("mail"), takes),
+        (cursor, cursor.run),
+    ):
+        seen.clear()
+        try:
+            run(lambda _, consumer=consumer: handle(consumer))
+        except mosaik.Error as e:
+            equal((e.code, "was deleted" in e.message), ("not_found", True))
+        equal((seen, events.info()["workers"], events.info()["cursors"]), ([1], [], []))
+
+
 def log() -> None:
     equal(net.create_collection("log", "py-log", keep_for=3600).keep_for, 3600)
     events = net.log("py-log")

@@ -99,13 +99,10 @@ func (c Config) with(change Config) Config {
 	return c
 }
 
-// defaultKeepBytes is the default of [collections.KeepBytes].
-const defaultKeepBytes = 1 << 30
-
 // includes reports whether applying other to c would have no effect.
 func (c Config) includes(other Config) bool {
 	effective := func(c Config) []any {
-		return []any{c.Values, valueOf(c.Quota), valueOf(c.Bound), valueOf(c.Policy).JobPolicy(), *cmp.Or(c.KeepBytes, new(int64(defaultKeepBytes))), valueOf(c.KeepFor)}
+		return []any{c.Values, valueOf(c.Quota), valueOf(c.Bound), valueOf(c.Policy).JobPolicy(), c.KeepBytes, valueOf(c.KeepFor)}
 	}
 	return reflect.DeepEqual(effective(c), effective(c.with(other)))
 }

@@ -99,7 +99,7 @@ func TestLog(t *testing.T) {
 		must(store.Delete(c.ctx, key))(t)
 		must(store.Create(c.ctx, key, Config{}))(t)
 		i := must(log.Info(c.ctx))(t)
-		if i.Oldest != 201 || i.Next != 201 || i.Bytes != 0 || i.KeepBytes != defaultKeepBytes || i.KeepFor != 0 || len(i.Cursors)+len(i.Workers) > 0 {
+		if i.Oldest != 201 || i.Next != 201 || i.Bytes != 0 || i.KeepBytes != 0 || i.MaxBytes != 1<<30 || i.KeepFor != 0 || len(i.Cursors)+len(i.Workers) > 0 {
 			t.Errorf("after the deletion: %+v", i)
 		}
 	})

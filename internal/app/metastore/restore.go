@@ -250,7 +250,10 @@ func configOf(replica jsoncollection.Handle) (c Config) {
 	case k.IsLock:
 		return c
 	case k == jsoncollection.Logs:
-		c.KeepBytes, c.KeepFor = &s.Log.KeepBytes, milliseconds(s.Log.KeepFor)
+		c.KeepFor = milliseconds(s.Log.KeepFor)
+		if s.Log.MaxBytes == 0 {
+			c.KeepBytes = &s.Log.KeepBytes
+		}
 	default:
 		c.Quota = &s.Quota
 	}

@@ -8,15 +8,25 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// logFindings returns a finding for each log with a consumer that is about to lose items or to fill the log, has lost
-// items, or is a worker group with a note. Each describes the consumer that is most affected.
+// logFindings returns a finding for each log that is almost full, or has a consumer that is about to lose items or to fill the
+// log, has lost items, or is a worker group with a note. Each describes the consumer that is most affected.
 func (v *view) logFindings() (out []finding) {
 	for i := range v.Groups {
 		g := &v.Groups[i]
-		if g.Collection.Log == nil || !g.Online || len(g.Collection.Log.Consumers) == 0 {
+		if g.Collection.Log == nil || !g.Online {
 			continue
 		}
+		if warning := g.Collection.Log.Warning(); warning != "" {
+			f := v.groupFinding(g, "log-near-limit", diagnose.Warn)
+			f.Text, f.plural = f.subject+" is full or almost full", "logs are full or almost full"
+			f.node, f.resolveDelay = g.Leader, shortGrace
+			v.setCause(&f, status.CodeLogNearLimit, warning)
+			out = append(out, f)
+		}
 		consumers := g.Collection.Log.Consumers
+		if len(consumers) == 0 {
+			continue
+		}
 		if at := slices.IndexFunc(consumers, func(c status.LogConsumer) bool {
 			return c.Lost == 0 && c.RetentionUsed >= status.RetentionWarning
 		}); at >= 0 {

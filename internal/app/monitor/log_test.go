@@ -31,4 +31,11 @@ func TestLogConsumerFallsBehind(t *testing.T) {
 	expect(t, "problems", fx.problems(), "warn: orders has a worker group that needs attention; all keys wait")
 	report(status.LogConsumer{})
 	expect(t, "problems", fx.problems())
+
+	fx.node("db1").Groups[0].Collection.Log = &status.LogSummary{Bytes: 800 << 20, MaxBytes: 1 << 30}
+	for range 4 {
+		fx.after(5 * time.Second)
+	}
+	expect(t, "problems", fx.problems(), "warn: orders is full or almost full; the log has no size limit that removes items, "+
+		"and has 78 % of the 1024 MiB at which it rejects appends; set KeepBytes or trim it")
 }

@@ -6,6 +6,7 @@ package clientopt
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 
@@ -67,6 +68,20 @@ func Evicts(ctx context.Context, byDefault bool) bool {
 	}
 	return byDefault
 }
+
+// ErrConsumerDeleted reports that the cursor or the worker group of a running consumer no longer exists.
+var ErrConsumerDeleted = errors.New("was deleted")
+
+type existingKey struct{}
+
+// WithExistingConsumer returns a context with which Cursor.AcquireLease, Workers.TakeLease and the batches of a worker group fail
+// with [ErrConsumerDeleted] instead of creating the consumer.
+func WithExistingConsumer(ctx context.Context) context.Context {
+	return context.WithValue(ctx, existingKey{}, true)
+}
+
+// ExistingConsumer reports whether ctx is from [WithExistingConsumer].
+func ExistingConsumer(ctx context.Context) bool { return ctx.Value(existingKey{}) != nil }
 
 // Listing holds the parts of a paged listing's progress that the public methods do not take.
 type Listing struct {

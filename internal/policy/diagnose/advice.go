@@ -438,6 +438,9 @@ var advice = map[status.Code]Advice{
 		Action: `Start the consumer, make it faster, or raise the limits with "mosaik log retention". If it is no longer needed, delete it with "mosaik log forget". ` +
 			"In a log that keeps unread items, also resolve its dead letters.",
 	},
+	status.CodeLogNearLimit: {
+		Action: "Set the size beyond which the log removes its oldest items, with KeepBytes or --keep-bytes; 0 keeps all items. Or trim the log.",
+	},
 	status.CodeLogItemsLost: {
 		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek". ` +
 			"To prevent further losses, raise the log's retention, or MaxFailed if dead letters were dropped.",

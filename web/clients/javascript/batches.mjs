@@ -14,6 +14,7 @@ const pipelineDepth = 8; // batches in flight to a distant server
 
 /**
  * @typedef {{grant: any, age: () => number}} Claimed
+ * @typedef {Record<string, any>} Loss The items that a log has removed before any worker took them.
  * @typedef {{entry: {id: string, result?: unknown}, separately: () => Promise<void>}} Completion
  * @typedef {{worker: string, sequences: number[], sending?: Promise<void>}} Sender It has one batch in flight at a time. A
  *   claim is identified by worker, its index and its sequence number.
@@ -31,7 +32,7 @@ export class JobBatcher {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #overlapTimer;
   #rejectedAt = -Infinity;
-  /** @type {((claimed?: Claimed) => void)[]} */
+  /** @type {((claimed?: Claimed | {loss: Loss}) => void)[]} */
   #waiters = [];
   /** @type {Completion[]} */
   #finished = [];
@@ -53,7 +54,10 @@ export class JobBatcher {
     if (ready && performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
   }
 
-  /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
+  /**
+   * Return a job or a loss, or undefined if the next batch has neither for this worker.
+   * @returns {Promise<Claimed | {loss: Loss} | undefined>}
+   */
   take() {
     this.#schedule();
     return new Promise((resolve) => this.#waiters.push(resolve));
@@ -108,7 +112,8 @@ export class JobBatcher {
       if (waiters.length + finished.length === 0) break;
       if (this.#waiters.length > 0) this.#startAnother();
       const age = stopwatch();
-      const { jobs, remaining } = await this.#send(sender, waiters.length, finished);
+      const { jobs, remaining, loss } = await this.#send(sender, waiters.length, finished);
+      if (loss) waiters.shift()?.({ loss }); // Such a batch has no jobs.
       waiters.forEach((resolve, i) => resolve(jobs[i] && { grant: jobs[i], age }));
       await Promise.all(remaining.map((completion) => completion.separately()));
     }
@@ -118,7 +123,7 @@ export class JobBatcher {
   /**
    * Send one batch. Return the grants, and the completions that must be sent separately.
    * @param {Sender} sender @param {number} idle @param {Completion[]} finished
-   * @returns {Promise<{jobs: any[], remaining: Completion[]}>}
+   * @returns {Promise<{jobs: any[], remaining: Completion[], loss?: Loss}>}
    */
   async #send({ worker, sequences }, idle, finished) {
     const count = this.#draining.aborted ? 0 : Math.min(idle, this.backlog);
@@ -128,12 +133,12 @@ export class JobBatcher {
     const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
     const age = stopwatch();
     let [mayHaveClaims, rejections] = [false, 0];
-    for (let backoff = new Backoff(), retried = false; ; retried = true) {
+    for (let backoff = new Backoff(), retried = false; ;) {
       try {
         const { value, repeated } = await this.#transport.send({
           method: "POST",
           path: this.#path + "/jobs/batch",
-          query: this.#query,
+          query: { ...this.#query, ...this.#transport.existence?.query() },
           headers: this.#transport.claimHeaders,
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
@@ -144,11 +149,12 @@ export class JobBatcher {
           affinity: rejections > 0 ? { server: rejections % this.#transport.cluster.servers.length } : undefined,
         });
         if (count > 0) this.backlog = value.ready;
-        if (value.trimmed) console.warn(`${this.#path}: ${value.trimmed.message}`); // A log has removed unread items.
         // After a repetition, a job that is not held has most likely been completed by the first attempt.
         const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
-        return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
+        const remaining = finished.filter((_, i) => !settled.includes(value.done[i]));
+        return { jobs: value.jobs, remaining, loss: value.trimmed };
       } catch (e) {
+        if (this.#transport.existence?.noteRejection(e)) continue;
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
         const hasFinished = finished.length + this.#finished.length > 0; // Meanwhile, nothing renews their leases.
         const mustComplete = this.#draining.aborted || (hasFinished && age() > this.#query.lease / 4);
@@ -162,6 +168,7 @@ export class JobBatcher {
           if (abandoned > 0) console.warn(`${abandoned} jobs may run again: ${e}`);
           return { jobs: [], remaining: [] };
         }
+        retried = true;
         await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#draining);
       }
     }

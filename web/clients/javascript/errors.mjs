@@ -42,7 +42,7 @@ export class TrimmedError extends MosaikError {
   }
 }
 
-/** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
+/** A log has no room for an append. The message names the remedy, or the slowest consumer. */
 export class LogFullError extends MosaikError {
   /** @param {MosaikError} error */
   constructor({ status, _body, effect }) {

@@ -13,6 +13,7 @@ import {
   rejectUnknownOptions,
   withoutStack,
 } from "./errors.mjs";
+import { Existence } from "./existence.mjs";
 import { checkStep } from "./handlers.mjs";
 import { Claim } from "./leases.mjs";
 import { workerHeaders } from "./platform.mjs";
@@ -23,6 +24,7 @@ import { withSteps } from "./steps.mjs";
 import { onAbort } from "./signals.mjs";
 import { watchdog } from "./timing.mjs";
 import { PoolTransport } from "./transport.mjs";
+/** @import { Loss } from "./batches.mjs" */
 /** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
 /** @import { Task } from "./pool.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
@@ -36,8 +38,9 @@ const maxLateResults = 256; // that a pool keeps; the oldest is dropped
  * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
  * @param {Transport} client @param {string} path @param {Record<string, any>} query of each take
  * @param {JobHandler} handler @param {JobPoolOptions} options
+ * @param {(loss: Loss) => void} [reportLoss] is given for a worker group, and may throw to stop the pool
  */
-export async function runJobs(client, path, query, handler, options) {
+export async function runJobs(client, path, query, handler, options, reportLoss) {
   const { lease = 30_000, timeout, processes, maxJobsPerChild, workers, gracePeriod, signal, ...unknown } = options;
   checkHandler(handler, options);
   for (const hook of ["onChildStart", "onChildExit"]) {
@@ -45,6 +48,7 @@ export async function runJobs(client, path, query, handler, options) {
   }
   rejectUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
+  transport.existence = reportLoss && new Existence();
   transport.claimHeaders = await workerHeaders();
   const runner =
     typeof handler === "function"
@@ -64,9 +68,9 @@ export async function runJobs(client, path, query, handler, options) {
     const claiming = transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining, { onProgress });
     const taken = await claiming.catch((e) => {
       if (!(e instanceof MosaikError) || e.status !== 410) throw e;
-      console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
+      return { loss: e._body };
     });
-    if (taken) batches.noteBacklog(taken.grant);
+    if ("grant" in taken) batches.noteBacklog(taken.grant);
     return taken;
   };
 
@@ -82,6 +86,7 @@ export async function runJobs(client, path, query, handler, options) {
     try {
       const taken = await (batches.backlog ? batches.take() : polls.run(() => poll(batches, draining)));
       if (!taken) return undefined;
+      if ("loss" in taken) return void reportLoss?.(taken.loss);
       const { grant } = taken;
       if ("offset" in grant) Object.assign(grant, { key: grant.offset, enqueued: grant.time }); // an item of a log
       const claim = new Claim(transport, path + "/jobs", grant, taken.age);

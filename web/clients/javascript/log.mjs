@@ -5,6 +5,7 @@ import { parsePolicy, policyBody } from "./config.mjs";
 import { encoded, identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
 import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, rejectUnknownOptions } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
+import { Existence } from "./existence.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { traceHeaders } from "./jobspec.mjs";
 import { withLease } from "./leases.mjs";
@@ -12,7 +13,8 @@ import { checkCallable } from "./pool.mjs";
 import { interruptible, onAbort, signalOf, unlessAborted } from "./signals.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
-import { StepTransport, PoolTransport } from "./transport.mjs";
+import { StepTransport, PoolTransport, Transport } from "./transport.mjs";
+/** @import { Loss } from "./batches.mjs" */
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
@@ -20,7 +22,7 @@ import { StepTransport, PoolTransport } from "./transport.mjs";
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
-/** @import { StepQuery, Transport } from "./transport.mjs" */
+/** @import { StepQuery } from "./transport.mjs" */
 
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
@@ -101,7 +103,7 @@ export class Log {
   }
 
   /**
-   * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
+   * Append items atomically, up to about 1 MiB. A full log throws a LogFullError.
    * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
   appendBatch(values, options) {
@@ -293,16 +295,23 @@ export class Log {
    * start is the position of a new group, by default the oldest item. With stopAtDeadLetter, which the group stores, the
    * later items of a key wait until its dead letter is retried or purged.
    *
-   * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
+   * If the group has lost items, one pool drains and throws a TrimmedError, and the next one continues with the oldest item.
+   * With skipTrimmed, the pool logs a warning and continues instead.
+   *
+   * @param {string} name
+   * @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean, skipTrimmed?: boolean}} [options]
    * @returns {Workers<T>}
    */
-  workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
+  workers(name, { orderBy, start = "", stopAtDeadLetter, skipTrimmed = false, ...unknown } = {}) {
     rejectUnknownOptions("workers", unknown);
-    return new Workers(this.#transport, `${this.#path}/workers`, name, {
+    const query = {
       order_by: orderBy,
       stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
       start: positionText(start),
-    });
+    };
+    return new Workers(this.#transport, `${this.#path}/workers`, name, query, (loss) =>
+      this.#trimmed(loss, skipTrimmed),
+    );
   }
 }
 
@@ -339,7 +348,8 @@ class Consumer {
   }
 
   /**
-   * Delete the stored progress, and return whether there was any.
+   * Delete the stored progress, and return whether there was any. Running calls of runPool and run throw a MosaikError with
+   * the code "not_found". A later call creates the consumer.
    * @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async delete(options) {
@@ -372,13 +382,10 @@ export class Cursor extends Consumer {
   hold(run, options) {
     const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
     rejectUnknownOptions("hold", unknown);
-    return withLease(
-      this._transport,
-      "cursor " + this.name,
-      this._path,
-      {},
-      { lease, wait, signal },
-      (claim, { from }) => run(heldCursor(this.#log, this.name, claim, from)),
+    const transport = new Transport(this._transport.cluster);
+    transport.existence = new Existence();
+    return withLease(transport, "cursor " + this.name, this._path, {}, { lease, wait, signal }, (claim, { from }) =>
+      run(heldCursor(this.#log, this.name, claim, from)),
     );
   }
 
@@ -404,6 +411,7 @@ export class Cursor extends Consumer {
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
     const transport = new PoolTransport(this._transport.cluster);
+    transport.existence = new Existence();
     const { shutdown } = transport;
     const forget = onAbort(signal, () => shutdown.start(Infinity));
     /** @type {Parameters<typeof runBatches>[2]} */
@@ -491,10 +499,15 @@ function heldCursor(log, name, claim, committed) {
  */
 export class Workers extends Consumer {
   #query;
+  #reportLoss;
 
-  /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
-  constructor(transport, parent, name, query) {
+  /**
+   * @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query
+   * @param {(loss: Loss) => void} reportLoss
+   */
+  constructor(transport, parent, name, query, reportLoss) {
     super(transport, parent, name);
+    this.#reportLoss = reportLoss;
     this.#query = query;
   }
 
@@ -511,7 +524,7 @@ export class Workers extends Consumer {
 
   /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {
-    return runJobs(this._transport, this._path, this.#query, handler, options);
+    return runJobs(this._transport, this._path, this.#query, handler, options, this.#reportLoss);
   }
 
   /**

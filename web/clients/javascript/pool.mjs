@@ -1,6 +1,6 @@
 // The worker pool, which serves jobs and function calls.
 
-import { invalid, MosaikError, withoutStack } from "./errors.mjs";
+import { invalid, MosaikError, TrimmedError, withoutStack } from "./errors.mjs";
 import { handlerProblem } from "./handlers.mjs";
 import { onAbort } from "./signals.mjs";
 import { watchdog } from "./timing.mjs";
@@ -60,7 +60,8 @@ export async function runWorkers(take, shutdown, { workers = 1, gracePeriod = 25
         if (task) await (draining.signal.aborted ? task.release() : process(task));
       }
     } catch (e) {
-      if (!draining.signal.aborted) failures.push(e);
+      const isReportedOnce = e instanceof TrimmedError;
+      if (!draining.signal.aborted || isReportedOnce) failures.push(e);
       draining.abort();
     }
   };

@@ -9,6 +9,7 @@ import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
 import { Backoff, LagMeter, sleep, stopwatch } from "./timing.mjs";
 import { Wait } from "./waits.mjs";
+/** @import { Existence } from "./existence.mjs" */
 /** @import { Lane } from "./admission.mjs" */
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
@@ -38,6 +39,8 @@ export class Transport {
     this.isStep = false;
     /** @type {Record<string, string>} */
     this.claimHeaders = {};
+    /** @type {Existence | undefined} set if the transport serves one run of a cursor or a worker group */
+    this.existence = undefined;
   }
 
   /** Return the timeout of each request that releases a grant after an interruption. */
@@ -176,13 +179,14 @@ export class Transport {
     let key = new WriteKey(isTake);
     let age = stopwatch();
     const backoff = new Backoff();
+    const { existence } = this;
     const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({
       ...content,
       method: "POST",
       path,
-      query: { ...query, wait, timeout: 10_000 },
+      query: { ...query, ...existence?.query(), wait, timeout: 10_000 },
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
@@ -211,6 +215,7 @@ export class Transport {
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           [unanswered, polledAt] = [true, performance.now()];
           const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
+          if (existence) existence.confirmed = true;
           if (grant?.waited_ms) {
             const waited = Math.min(grant.waited_ms, pollAge());
             age = () => pollAge() - waited;
@@ -224,6 +229,9 @@ export class Transport {
           found ||= hasCode(e, "aborted");
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
+          if (existence?.noteRejection(e)) continue;
+          const isBusyOrBehind = hasCode(e, "aborted") || (e instanceof MosaikError && e.status === 410);
+          if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
             key.release(); // The key is used up.
             [key, age] = [new WriteKey(isTake), stopwatch()];

@@ -46,7 +46,7 @@ func Cursors(ctx context.Context, c Config, asJSON bool) error {
 
 // summarize converts info to the form that the status uses, but with all consumers.
 func summarize(info collections.LogInfo) status.LogSummary {
-	s := status.LogSummary{Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepFor: milliseconds(info.KeepFor), KeepUnread: info.KeepUnread}
+	s := status.LogSummary{Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepFor: milliseconds(info.KeepFor), KeepUnread: info.KeepUnread, MaxBytes: info.MaxBytes}
 	add := func(p collections.Progress, c status.LogConsumer) {
 		c.Name, c.Offset, c.Lag, c.LagTime, c.RetentionUsed, c.Lost = p.Name, p.Offset, p.Lag, milliseconds(p.LagTime), p.RetentionUsed, p.Lost
 		c.Estimated, c.Protected = p.Estimated, info.KeepUnread
@@ -75,9 +75,14 @@ func describeLog(info collections.LogInfo) string {
 		retention = formatBytes(info.KeepBytes)
 	case info.KeepFor > 0:
 		retention = info.KeepFor.String()
+	case info.MaxBytes > 0:
+		retention = "none"
 	}
 	if info.KeepUnread {
 		retention += ", keeping unread items"
+	}
+	if info.MaxBytes > 0 {
+		retention += "; rejects appends at " + formatBytes(info.MaxBytes)
 	}
 	return extent + "; retention: " + retention + "\n"
 }

@@ -15,7 +15,7 @@ from ._attempts import Affinity, Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob, JobClaimer
 from ._downloads import MAX_BATCH, JobDownload
 from ._encoding import encoded, parameters
-from ._errors import Error, is_temporary, logger, response_error
+from ._errors import Error, is_temporary, logger
 from ._failures import worker_header
 from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
@@ -32,6 +32,7 @@ _PIPELINE_DEPTH = 8  # batches per round trip to a distant server, and also the 
 class _Waiter:
     served: Flag
     claimed: tuple[Any, Stopwatch] | None = None
+    loss: Mapping[str, Any] | None = None  # the items that a log has removed before any worker took them
 
 
 class _Sender:
@@ -54,6 +55,7 @@ class JobBatcher:
     def __init__(self, source: JobClaimer, lease: float, draining: Flag) -> None:
         transport = source._transport
         self._transport, self._path, self._lease, self._draining = transport, source._path, lease, draining
+        self._source = source
         self._query = {**source._take_query, **parameters(lease=lease)}
         self.backlog = 0  # the number of ready jobs that a server has reported last
         self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # least recently used first
@@ -77,6 +79,8 @@ class JobBatcher:
         if len(self._waiters) >= self._wanted:
             self._wake.set()
         await self._transport.runtime.wait_flag(waiter.served, math.inf)
+        if waiter.loss:
+            self._source._report_loss(waiter.loss)
         return waiter.claimed
 
     async def complete(self, job: AsyncJob, value: object) -> None:
@@ -176,13 +180,17 @@ class JobBatcher:
         )
         age, backoff, repeated = Stopwatch(), Backoff(), False
         may_have_claims, rejections = False, 0
+        existence = self._source._existence
         while True:
+            request.query = {**self._query, **(existence.query() if existence else {})}
             try:
                 response = await self._transport.send(request)
                 break
             except StoppedError:
                 return []
             except Error as e:
+                if existence and existence.note_rejection(e):
+                    continue
                 may_have_claims = may_have_claims or (count > 0 and e.effect == "unknown")
                 if not is_temporary(e):
                     rejections += 1
@@ -202,8 +210,7 @@ class JobBatcher:
                 await self._transport.runtime.wait_flag(self._draining, backoff.delay(e))
         if count:
             self.backlog = response.value["ready"]
-        if "trimmed" in response.value:  # A log has removed items before any worker took them.
-            logger.warning("%s: %s", self._path, response_error(410, response.value["trimmed"]))
+            waiters[0].loss = response.value.get("trimmed")
         for waiter, grant in zip(waiters, response.value["jobs"]):
             waiter.claimed = grant, age
         # After a repetition, a job that is not held has most likely been completed by the first attempt.

@@ -52,7 +52,7 @@ class Log:
         returns Span(0, 0). Both have duplicate set.
 
         previous is the number of the source's previous append. If the log does not have it, as after a restore, the
-        append fails with the code "aborted". A full log that keeps unread items raises LogFullError.
+        append fails with the code "aborted". A full log raises LogFullError.
         """
         return run_blocking(
             self._core.append_batch(values, source=source, sequence=sequence, previous=previous, trace=trace)
@@ -120,16 +120,27 @@ class Log:
         return Cursor(self._core.cursor(name, wait, lease))
 
     def workers(
-        self, name: str, *, order_by: str = "", start: Position = "", stop_at_dead_letter: bool = False
+        self,
+        name: str,
+        *,
+        order_by: str = "",
+        start: Position = "",
+        stop_at_dead_letter: bool = False,
+        skip_trimmed: bool = False,
     ) -> Workers:
         """Return a worker group, whose members share the items. The first take, seek or set_policy creates it.
 
         Items with the same value in the field order_by, such as "order.account", are processed one at a time and in
         order. start is the position of a new group, by default the oldest item. With stop_at_dead_letter, which the
         group stores, the later items of a key wait until its dead letter is retried or purged.
+
+        If the group has lost items, one take or pool raises TrimmedError, and the next one continues with the oldest
+        item. With skip_trimmed, it logs a warning and continues instead.
         """
         return Workers(
-            self._core.workers(name, order_by=order_by, start=start, stop_at_dead_letter=stop_at_dead_letter)
+            self._core.workers(
+                name, order_by=order_by, start=start, stop_at_dead_letter=stop_at_dead_letter, skip_trimmed=skip_trimmed
+            )
         )
 
 
@@ -148,7 +159,10 @@ class Consumer:
         run_blocking(self._consumer.seek(to))
 
     def delete(self) -> bool:
-        """Delete the stored progress, and return whether there was any."""
+        """Delete the stored progress, and return whether there was any.
+
+        Running pools and calls of run raise an Error with the code "not_found". A later call creates the consumer.
+        """
         return run_blocking(self._consumer.delete())
 
 

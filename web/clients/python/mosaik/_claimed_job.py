@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import time
 import uuid
@@ -22,7 +23,9 @@ from ._errors import (
     is_permanent,
     log_failure,
     logger,
+    response_error,
 )
+from ._existence import Existence
 from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._leases import Claim
@@ -189,6 +192,17 @@ class JobClaimer:
     _transport: Transport
     _path: str  # has the routes "take" and "jobs/..."
     _take_query: Mapping[str, Any] = {}
+    _existence: Existence | None = None  # of a worker group
+
+    def _for_run(self) -> JobClaimer:
+        """Return a copy for one pool or loop, which creates a worker group only with its first request."""
+        source = copy.copy(self)
+        source._existence = Existence() if self._existence else None
+        return source
+
+    def _report_loss(self, loss: Mapping[str, Any]) -> None:
+        """Raise or log that a log has removed items before any worker took them."""
+        raise response_error(410, loss)
 
     async def _take(self, wait: float, lease: float, stop: Flag | None) -> AsyncJob | None:
         transport, until = self._transport, time.monotonic() + wait
@@ -197,12 +211,19 @@ class JobClaimer:
             renew = JobDownload(transport, self._path, lease).on_progress
             try:
                 grant, age = await transport.claim(
-                    self._path + "/take", query, until, self._withdraw, stop, worker_header(), on_progress=renew
+                    self._path + "/take",
+                    query,
+                    until,
+                    self._withdraw,
+                    stop,
+                    worker_header(),
+                    on_progress=renew,
+                    existence=self._existence,
                 )
             except Error as e:
                 if e.status != 410:
                     raise
-                logger.warning("%s: %s", self._path, e)  # A log has removed items before any worker took them.
+                self._report_loss(e._body)
                 continue
             if grant is None:
                 return None

@@ -42,7 +42,7 @@ class TrimmedError(Error):
 
 
 class LogFullError(Error):
-    """A log that keeps unread items has no room for an append. The message names the slowest consumer."""
+    """A log has no room for an append. The message names the remedy, or the slowest consumer."""
 
     __module__ = "mosaik"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import copy
 import dataclasses
 import json
 import math
@@ -74,7 +73,7 @@ class JobPool:
     """Takes jobs and runs their handlers. See JobSource.run_pool."""
 
     def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], options: PoolOptions) -> None:
-        self._source, self._handler, self._options = copy.copy(source), handler, options
+        self._source, self._handler, self._options = source._for_run(), handler, options
         self._runtime = source._transport.runtime
         self._polls = PollLimit(self._runtime)
         self._shutdown = Shutdown(source._transport.cluster.link)

@@ -42,8 +42,9 @@ class AsyncJobSource(JobClaimer):
         return await self._take(wait, lease, None)
 
     async def jobs(self, lease: float = 30.0) -> AsyncGenerator[AsyncJob, None]:
+        source = self._for_run()
         while True:
-            if job := await self.take(math.inf, lease):
+            if job := await source._take(math.inf, lease, None):
                 yield job
 
     async def run_pool(

@@ -14,6 +14,7 @@ from typing import Any, Callable, cast
 from ._attempts import Request
 from ._encoding import encoded
 from ._errors import Error, is_interruption, logger
+from ._existence import Existence
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, T, process_id
 from ._transport import Transport
@@ -113,10 +114,15 @@ class AsyncLease:
         return next((h for h in active if h.task == task), active[0] if active else holdings[-1])
 
     async def __aenter__(self) -> AsyncLease:
-        until = math.inf if self._wait is None else time.monotonic() + self._wait
-        return await self._acquire(self._transport, until, None)
+        return await self._enter(None)
 
-    async def _acquire(self, transport: Transport, until: float, stop: Flag | None) -> AsyncLease:
+    async def _enter(self, existence: Existence | None) -> AsyncLease:
+        until = math.inf if self._wait is None else time.monotonic() + self._wait
+        return await self._acquire(self._transport, until, None, existence)
+
+    async def _acquire(
+        self, transport: Transport, until: float, stop: Flag | None, existence: Existence | None = None
+    ) -> AsyncLease:
         """Wait for the lock, and return a copy of this object that has only the new grant."""
         self._entered = True
         leases, path = self._lock_path + "/leases", self._lock_path + ("/ephemeral" if self._value else "/acquire")
@@ -125,7 +131,9 @@ class AsyncLease:
             await transport.clean_up(Request("POST", f"{leases}/{grant['id']}/release"))
 
         while True:
-            grant, age = await transport.claim(path, self._query, until, release, stop, body=self._value)
+            grant, age = await transport.claim(
+                path, self._query, until, release, stop, body=self._value, existence=existence
+            )
             claim = Claim(transport, leases, grant, age)
             try:
                 await claim.confirm()

@@ -15,9 +15,11 @@ from typing import Any, Callable, Union
 from ._admission import Lane
 from ._appends import append_shared
 from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._claimed_job import AsyncJob
 from ._encoding import encoded, milliseconds, parameters, quoted
-from ._errors import Error, TrimmedError, logger, response_error
+from ._errors import Error, TrimmedError, is_missing, logger, response_error
 from ._events import closing, resumable_events
+from ._existence import Existence
 from ._job_spec import trace_headers
 from ._jobs import AsyncJobSource
 from ._leases import Claim
@@ -218,11 +220,16 @@ class AsyncLog:
         return AsyncCursor(self, name, wait, lease)
 
     def workers(
-        self, name: str, *, order_by: str = "", start: Position = "", stop_at_dead_letter: bool = False
+        self,
+        name: str,
+        *,
+        order_by: str = "",
+        start: Position = "",
+        stop_at_dead_letter: bool = False,
+        skip_trimmed: bool = False,
     ) -> AsyncWorkers:
-        return AsyncWorkers(
-            self, name, parameters(order_by=order_by, start=_position(start), stop_at_dead_letter=stop_at_dead_letter)
-        )
+        query = parameters(order_by=order_by, start=_position(start), stop_at_dead_letter=stop_at_dead_letter)
+        return AsyncWorkers(self, name, query, skip_trimmed)
 
 
 class AsyncConsumer:
@@ -286,9 +293,10 @@ class AsyncCursor(AsyncConsumer):
     ) -> None:
         shutdown = Shutdown(self._transport.cluster.link)
         transport = self._transport.with_shutdown(shutdown)
+        existence = Existence()
 
         async def acquire(stopped: Flag) -> AsyncCursor:
-            return self._bound_to(await self._lease._acquire(transport, math.inf, stopped))
+            return self._bound_to(await self._lease._acquire(transport, math.inf, stopped, existence))
 
         await Stage(transport.runtime, acquire, handler, stop, shutdown).run(batch_size)
 
@@ -355,7 +363,7 @@ class AsyncCursor(AsyncConsumer):
             raise Error("aborted", f"the cursor {self.name} was lost: another reader may hold it") from None
 
     async def __aenter__(self) -> AsyncCursor:
-        return self._bound_to(await self._lease.__aenter__())
+        return self._bound_to(await self._lease._enter(Existence()))
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -366,9 +374,25 @@ class AsyncCursor(AsyncConsumer):
 class AsyncWorkers(AsyncConsumer, AsyncJobSource):
     """The asyncio form of Workers."""
 
-    def __init__(self, log: AsyncLog, name: str, take_query: Mapping[str, Any]) -> None:
+    def __init__(self, log: AsyncLog, name: str, take_query: Mapping[str, Any], skip_trimmed: bool = False) -> None:
         super().__init__(log, "workers", name)
         self._take_query = take_query
+        self._skip_trimmed, self._existence = skip_trimmed, Existence()
+
+    async def take(self, wait: float = 0, lease: float = 30.0) -> AsyncJob | None:
+        try:
+            return await super().take(wait, lease)
+        except Error as e:
+            if is_missing(e):  # As in Go, one call reports the deletion, and the next one creates the group.
+                self._existence = Existence()
+            raise
+
+    async def delete(self) -> bool:
+        self._existence = Existence()
+        return await super().delete()
+
+    def _report_loss(self, loss: Mapping[str, Any]) -> None:
+        self._log._trimmed(loss, self._skip_trimmed)
 
     async def seek(self, to: Position) -> None:
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})

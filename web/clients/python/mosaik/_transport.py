@@ -14,6 +14,7 @@ from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Requ
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import MAX_CACHED_PATHS, parameters
 from ._errors import Error, is_temporary
+from ._existence import Existence
 from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
 from ._shutdown import Shutdown
@@ -152,11 +153,12 @@ class Transport:
         headers: dict[str, str] | None = None,
         body: bytes = b"",
         on_progress: Callable[[bytearray], None] | None = None,
+        existence: Existence | None = None,
     ) -> tuple[Any, Stopwatch]:
         """Poll for a job or a lock until the time "until", and return the grant and the greatest age of its lease.
 
         If nothing is granted in time, return None for a job and raise "aborted" for a lock. If the wait is interrupted,
-        a grant that was on its way is passed to release.
+        a grant that was on its way is passed to release. existence is for the consumers of a log.
         """
         is_take = path.endswith("/take")  # Waiting for a lock takes several commands, which a slot cannot identify.
         # All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
@@ -170,7 +172,7 @@ class Transport:
             return Request(
                 "POST",
                 path,
-                {**query, **limits},
+                {**query, **limits, **(existence.query() if existence else {})},
                 body,
                 headers=headers or {},
                 timeout=wait + timeout,
@@ -212,6 +214,8 @@ class Transport:
                         poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
                         polled_at = poll_age.monotonic
                         grant = await self.ask(poll(lane, wait, self.timeout, stop))
+                        if existence:
+                            existence.confirmed = True
                         if grant and (waited := grant.get("waited_ms")):
                             poll_age.postpone(waited / 1000)
                             age = poll_age
@@ -220,6 +224,10 @@ class Transport:
                         found, unanswered = True, False
                     except Error as e:
                         found, unanswered = found or e.code == "aborted", e.code != "aborted" and key.uncertain
+                        if existence and existence.note_rejection(e):
+                            continue
+                        if existence and (e.code == "aborted" or e.status == 410):  # Another reader, or a loss.
+                            existence.confirmed = True
                         if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
                             key.release()
                             key, age = WriteKey(is_take), Stopwatch()
