@@ -17,7 +17,7 @@ import (
 func (c *member) admitDeadLetters(ctx context.Context, p *proposal) error {
 	switch c.Kind {
 	case engine.KindQueue:
-		if p.command.DeclaresCapacity() || len(p.batch) == 1 && p.batch[0].DeclaresCapacity() {
+		if p.command.DeclaresCapacity() || (len(p.batch) == 1 && p.batch[0].DeclaresCapacity()) {
 			return c.keepDeadLetters(ctx)
 		}
 		if c.instance.blockingDeadLetters.Get() > 0 && p.kind != receivedPush && p.command.AddsJobs() {
@@ -52,7 +52,7 @@ func (c *member) keepDeadLetters(ctx context.Context) error {
 			cmd.Since, cmd.History = max(r.Since(r.Changed()), 1), r.History().Number()
 		})
 		if err == nil && needed {
-			_, err = c.group.Execute(ctx, cmd)
+			_, err = c.propose(ctx, &proposal{kind: control, command: cmd})
 		}
 		if err != nil || !needed {
 			return fault.AsNotApplied(err)

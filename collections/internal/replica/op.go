@@ -177,7 +177,8 @@ func (c *Command) PreventEviction() {
 	c.Do = slices.Clone(c.Do)
 	for i, op := range c.Do {
 		if op.Act == Schedule || (op.Act == Push && !op.MarkedFailed()) {
-			c.Do[i], c.V3, c.Managed = EnqueueOp(op, false, 0), true, true
+			c.Do[i] = EnqueueOp(op, false, 0)
+			c.V3, c.Managed = true, true
 		}
 	}
 }
