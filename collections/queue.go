@@ -129,6 +129,8 @@ func decodeQueueChange[P cmp.Ordered, K comparable, V any](e *engine.Event) (Cha
 	out.Kind = Reset + ChangeKind(e.Kind)
 	if out.Kind == Put && e.New.Read(nil, &out.New.Priority, nil) {
 		out.New.Key = out.Key
+	} else if out.Kind == Put && e.ReportsErr && e.Err == nil {
+		e.Err = e.New.Decode(nil, &out.New.Priority, nil)
 	}
 	if e.Old.Type != "" && e.Old.Read(nil, &out.Old.Priority, nil) {
 		out.Old.Key = out.Key

@@ -184,14 +184,15 @@ func serveDescribe(ctx context.Context, m *member, x *exchange.Describe) error {
 			x.Policy = sm.data.QueuePolicy()
 		}
 	}), consistencyOf(x.Stale))
+	if err != nil {
+		return err
+	}
 	x.Length = m.Length()
 	if x.WithStatus {
 		x.Status = new(m.replicaStatus())
 	}
-	if err == nil { // the reads above return nothing if the handle is closed
-		err = m.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak)
-	}
-	return err
+	// The reads above return nothing if the handle is closed.
+	return m.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak)
 }
 
 // positionOf returns the version of a replica and the position from which Watch continues.

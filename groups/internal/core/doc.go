@@ -72,6 +72,7 @@
 //	restored*.go                            restores: old hosts, replicas in memory, different backups
 //	recover.go, recovery_round.go, fork.go  recovery from quorum loss
 //	state.go, resume.go, offline.go         persistent state, restarts, logs of stopped nodes
+//	replay.go                               when a restarted member has recovered its state
 //	quiesce.go, direct.go                   work that the driver does without the engine
 //	request.go, status.go                   administrative requests and status
 //	api.go, bugs.go                         driver interface; injected bugs for the simulator

@@ -410,8 +410,8 @@ func (d *departure) anyVoterStaying() bool {
 	})
 }
 
-// awaitsSpare reports whether this member, which is shutting down, must wait until a spare has taken over its vote. The
-// leader makes that change if its release supports the Closing condition.
+// awaitsSpare reports whether this member, which is shutting down, must wait until it has lost its vote to a spare,
+// or as a voter beyond the expected members. If the leader does not make that change, the wait ends after leaveTimeout.
 func (d *departure) awaitsSpare() bool {
 	if !d.isShuttingDown() {
 		return false

@@ -61,6 +61,7 @@
 //	contact.go                  the latest contact with a quorum
 //	balance.go                  leader balancing
 //	state.go, reasons.go        status, and the reasons why a group is offline
+//	replay.go                   the wait of queries after a restart
 //	ready.go, lag.go            readiness, and the reasons why a member stays behind
 //	obstacles.go, seeds.go      reasons not to bootstrap a group
 //	rollcall.go                 asking the listed peers before a bootstrap
