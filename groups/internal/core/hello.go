@@ -205,7 +205,7 @@ func (h *hellos) condition() wire.Condition {
 	} else if h.r.compactor.memory.Full {
 		c |= wire.DiskFull | wire.MemoryFull // the other members stop adding data for DiskFull
 	}
-	if h.cfg.Durable && h.r.joiner.knowsHistory() {
+	if h.cfg.Durable && (h.r.joiner.knowsHistory() || h.r.joiner.hasNamesake()) {
 		c |= wire.KnowsHistory
 	}
 	// The flag describes this member's history, and the driver may leave it set while the member is unjoined.

@@ -86,7 +86,7 @@ func (j *joiner) knownHistoryText() string {
 	switch {
 	case !j.knowsHistory():
 		history += " according to " + listPeers(j.witnesses(), j.cfg.PeerName)
-		reset = "stop those nodes, " + command + " on each, and start them again"
+		reset = "stop those nodes, " + command + " on each, and start them again; if they have the group under another id, see their status"
 	case j.cfg.Durable:
 		reset = "stop this node, " + command + ", and start it again"
 	}

@@ -39,6 +39,12 @@ func (j *joiner) onlyJoins() bool {
 	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.NoList })
 }
 
+// hasNamesake reports whether this member is unjoined, and its store may have the group under another ID. It announces that like a
+// known history, so that peers without the data do not bootstrap the group either.
+func (j *joiner) hasNamesake() bool {
+	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.Namesake })
+}
+
 // peersThatOnlyJoin returns the bonded peers that would vote in a bootstrap if they had a number of members or a list of all hosts.
 func (j *joiner) peersThatOnlyJoin() []id.PeerID {
 	return j.bondedIf(func(p *peer) bool { return p.unjoined() && p.hello.Expect == 0 })
@@ -56,8 +62,9 @@ func (j *joiner) statedPreference() Preference {
 // verdict judges what this member knows about the group.
 func (j *joiner) verdict() bootstrap.Verdict {
 	expected := j.r.bootstrapper.expected()
+	witnessed := len(j.witnesses()) > 0 && !j.hasNamesake() // that obstacle blocks too, and has the better advice
 	return bootstrap.Judge(bootstrap.Evidence{
-		Obstacles: j.withoutVanished(), Removed: j.wasRemoved(), Known: j.knowsHistory() || len(j.witnesses()) > 0,
+		Obstacles: j.withoutVanished(), Removed: j.wasRemoved(), Known: j.knowsHistory() || witnessed,
 		Durable: j.cfg.Durable, Alone: j.cfg.BootstrapAlone, Restored: j.cfg.Restored || j.silentLost, Overridden: j.overridden(),
 		Created: j.cfg.Created, RollCall: j.cfg.NeedsRollCall,
 		Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),

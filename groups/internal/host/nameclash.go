@@ -177,26 +177,29 @@ func (l *loop) checkNameClash(now time.Duration) {
 	}
 }
 
-// nameClashObstacle returns the reason why this member must not bootstrap the group, or an empty string.
+// nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an
+// empty string.
 func (l *loop) nameClashObstacle() string {
-	if l.seedPending {
-		return "" // the group does not start empty
-	}
-	// The application may have joined or deleted a stored group since the last tick.
-	for len(l.namesakes) > 0 && !l.svc.stores.isOrphan(l.cfg.Storage, l.namesakes[0]) {
-		l.namesakes = l.namesakes[1:]
-	}
-	if len(l.namesakes) > 0 {
-		return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s",
-			l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice)
-	}
-	if !l.cfg.Named || !l.cfg.KeyChanging {
+	if !l.cfg.Named || !l.cfg.KeyChanging || l.seedPending {
 		return ""
 	}
 	if x, ok := l.findNameClash(); ok {
 		return "the secret is being changed, but " + l.describeNameClash(x) + ": " + nameClashAdvice
 	}
 	return ""
+}
+
+// namesakeObstacle describes a stored group beside which this member must not bootstrap the group, or returns an empty string.
+func (l *loop) namesakeObstacle() string {
+	// The application may have joined or deleted a stored group since the last tick.
+	for len(l.namesakes) > 0 && !l.svc.stores.isOrphan(l.cfg.Storage, l.namesakes[0]) {
+		l.namesakes = l.namesakes[1:]
+	}
+	if len(l.namesakes) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s",
+		l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice)
 }
 
 // storedNamesakes returns the stored groups that have the name of a group, and that this node has not joined.

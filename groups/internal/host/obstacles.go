@@ -75,6 +75,9 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 	} else if l.svc.mesh.OwnTicketPending(l.cfg.ID) {
 		add(bootstrap.RejectedMember, "", "the group's validators are checking this node's ticket")
 	}
+	if text := l.namesakeObstacle(); text != "" {
+		add(bootstrap.Namesake, status.CodeNameReused, "%s", text)
+	}
 	if text := l.nameClashObstacle(); text != "" {
 		add(bootstrap.RejectedMember, status.CodeNameReused, "%s", text)
 	}

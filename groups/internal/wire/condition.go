@@ -28,7 +28,7 @@ const (
 	InMemory                                  // no member of the sender's history has a durable log
 	HasBackup                                 // the hello has the field Backup
 	HadBackup                                 // when the sender started, its store had the backup from which its history has started
-	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk
+	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk, possibly under another ID
 	Provisional                               // the sender's history was bootstrapped without some seeds or expected members, which have not joined it yet
 	DefersCompaction                          // a snapshot for a new observer does not make the sender compact its log early
 	SkipsLog                                  // the sender never votes, and accepts a snapshot instead of a large log

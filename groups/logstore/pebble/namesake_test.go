@@ -77,7 +77,8 @@ func TestChangedSignatureDoesNotStartEmpty(t *testing.T) {
 	vtime.Run(t, func(t *testing.T) {
 		cl := stoppedAfterWrite(t, groups.RandomKey())
 		old := cl.groups[0].ID()
-		changed, err := groups.Join(cl.net.Node(0), cl.key, func() *resignedJournal { return new(resignedJournal) }, groups.WithName("journal"))
+		changed, err := groups.Join(cl.net.Node(0), cl.key, func() *resignedJournal { return new(resignedJournal) }, groups.WithName("journal"),
+			groups.BootstrapAlone())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,6 +112,22 @@ func TestChangedSecretDoesNotStartEmptyCollection(t *testing.T) {
 		cl.net.Close(0)
 		cl.net.Restart(0)
 		wantRefusal(t, put(collections.WithSecret("added later")))
+	})
+}
+
+// A node without a store has no old data, but does not bootstrap the group for a node that has.
+func TestPeerInMemoryDoesNotStartEmptyBesideStoredGroup(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		cl := stoppedAfterWrite(t, groups.RandomKey())
+		cl.key = groups.RandomKey()
+		cl.join(0)
+		cl.net.Add()
+		cl.groups = append(cl.groups, nil)
+		cl.connect(1, 0)
+		if err := writeTo(cl.join(1))(t.Context()); !errors.Is(err, groups.ErrOffline) {
+			t.Errorf("the write returned %v, want ErrOffline", err)
+		}
 	})
 }
 

@@ -22,6 +22,7 @@ const (
 	SilentHosts                // Obstacle.Hosts seed hosts have not responded
 	SilentPool                 // the same, but one name resolves to them and to a host that has responded
 	NoList                     // the member needs a roll call but has no list of all hosts, so it only joins
+	Namesake                   // the member's store has another group of this name, whose data the bootstrap would hide
 )
 
 // NoListAdvice names the two remedies for [NoList].
@@ -29,7 +30,9 @@ const NoListAdvice = "to create the group, set the number of members with MOSAIK
 	"or list all hosts as peers, including the member's own"
 
 // Rejected reports whether the obstacle needs a change of the configuration.
-func (k Kind) Rejected() bool { return k == RejectedPeer || k == RejectedMember || k == RejectedTicket }
+func (k Kind) Rejected() bool {
+	return k == RejectedPeer || k == RejectedMember || k == RejectedTicket || k == Namesake
+}
 
 // OfMember reports whether the obstacle concerns a known member, as opposed to a peer that may lead to members.
 func (k Kind) OfMember() bool { return k == SilentMember || k == RejectedMember || k == RejectedTicket }
@@ -55,7 +58,7 @@ type Evidence struct {
 
 	// The following fields do not affect Verdict.New.
 	Durable    bool // the member has a durable log
-	Alone      bool // the member ignores all obstacles
+	Alone      bool // the member ignores all obstacles except a Namesake
 	Restored   bool // an operator has restored or recovered the member, and so has declared the earlier members lost
 	Overridden bool // an operator has allowed a bootstrap although the group may exist
 	Created    bool // a quorum of another group has just committed the creation of this group
@@ -109,7 +112,7 @@ func (e *Evidence) blockedBy(o Obstacle) bool {
 	needsAll := e.Quorum == 1 || e.RollCall
 	switch {
 	case e.Alone:
-		return false
+		return o.Kind == Namesake
 	case o.Kind.Rejected() || o.Kind == Discovery || o.Kind == NoList:
 		return true
 	case o.Kind == SilentMember:

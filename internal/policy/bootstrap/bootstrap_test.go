@@ -21,6 +21,7 @@ func TestJudge(t *testing.T) {
 		"silent member, restored":   {Obstacle{Kind: SilentMember}, func(e *Evidence) { single(e); e.Restored = true }, false, NoWait},
 		"rejected":                  {Obstacle{Kind: RejectedPeer}, nil, false, WaitObstacles},
 		"rejected, alone":           {Obstacle{Kind: RejectedTicket}, func(e *Evidence) { e.Alone = true }, false, NoWait},
+		"namesake, alone":           {Obstacle{Kind: Namesake}, func(e *Evidence) { e.Alone = true }, false, WaitObstacles},
 		"discovery":                 {Obstacle{Kind: Discovery}, nil, false, WaitObstacles},
 		"pool":                      {pool, nil, true, WaitObstacles},
 		"small pool":                {Obstacle{Kind: SilentPool, Hosts: 1}, nil, true, NoWait},
