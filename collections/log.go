@@ -182,8 +182,7 @@ func (l *logHandle) Info(ctx context.Context) (LogInfo, error) {
 //
 //go:noinline
 func (l *logHandle) SetRetention(ctx context.Context, limits ...Option) error {
-	name, _ := l.store.Describe()
-	o, err := parseOptions(name, limits)
+	o, err := parseOptions(l.store.Name(), limits)
 	if err == nil {
 		err = o.checkOnlyRetention()
 	}

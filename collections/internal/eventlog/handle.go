@@ -6,7 +6,6 @@ package eventlog
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -30,8 +29,7 @@ type Handle interface {
 	Info(context.Context) (exchange.LogInfo, error)
 	// SetRetention stores limits, after the limits in the handle's options.
 	SetRetention(context.Context, engine.RetentionOptions) error
-	// Describe returns the name of the log, and a logger that names it.
-	Describe() (name string, logger *slog.Logger)
+	Name() string
 	NewCursor(name string) Cursor
 	NewWorkers(name string, options WorkersConfig) Workers
 	Close() error

@@ -97,8 +97,8 @@ func NewOnMember(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed
 	return l
 }
 
-// Describe implements Handle.
-func (l *Log) Describe() (string, *slog.Logger) { return l.coll.Name, l.logger }
+// Name implements Handle.
+func (l *Log) Name() string { return l.coll.Name }
 
 // Close implements Handle.
 func (l *Log) Close() error {

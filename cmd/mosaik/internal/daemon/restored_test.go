@@ -237,7 +237,7 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 			t.Errorf("the backup without the group has the notes %q", m.Notes)
 		}
 
-		stock := must(collections.NewMap[string, any](d.net, "stock"))(t)
+		stock := must(collections.NewMap[string, int64](d.net, "stock"))(t)
 		must(0, stock.Strong(ctx))(t)
 		stock.Close()
 		if m, err := backup.Write(ctx, d.net, io.Discard); err == nil || len(m.Omitted) != 1 || noted() {
