@@ -48,8 +48,7 @@ var ErrLogFull = fault.ErrLogFull
 //
 // With this option, KeepFor removes processed items in steps of about an eighth of its limit instead of one by one.
 //
-// The option is stored in the same way as KeepBytes, and stays in effect until [DiscardUnread]. Other collections ignore the
-// option.
+// The option is stored in the same way as KeepBytes, and stays in effect until [DiscardUnread].
 func KeepUnread() Option { return scopeKeepUnread.of(keepUnread(true)) }
 
 // DiscardUnread ends the effect of [KeepUnread], so that the limits of a [Log] remove items regardless of its consumers. That is
