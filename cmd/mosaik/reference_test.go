@@ -179,6 +179,9 @@ type flagRow struct{ name, syntax, defaultValue, meaning string }
 func flagRows(cmd *cobra.Command) (rows []flagRow) {
 	escaper := strings.NewReplacer("|", `\|`, "*", `\*`, "$", `\$`, "<", `\<`)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
 		valueName, usage := pflag.UnquoteUsage(f)
 		row := flagRow{name: f.Name, syntax: strings.TrimSpace("--" + f.Name + " " + valueName), meaning: escaper.Replace(usage)}
 		if f.Shorthand != "" {
