@@ -70,6 +70,7 @@ const (
 	// DefaultWindowBytes is the default of [BufferBytes] for consumers.
 	DefaultWindowBytes = 1 << 20
 	// DefaultStallTimeout is the [StallTimeout] that applies to the command "mosaik stream sub" if none is set.
+	// An HTTP server waits as long for its subscribers.
 	DefaultStallTimeout = 5 * time.Second
 )
 

@@ -11,7 +11,7 @@ import (
 )
 
 // feed is a bounded buffer of recent events, encoded once for all subscribers. Events have consecutive sequence
-// numbers, and each subscriber reads at its own pace. The feed never waits for a subscriber: it drops the oldest
+// numbers, and each subscriber reads at its own pace. publish never waits for a subscriber: it drops the oldest
 // events, and read reports the loss. A feed is safe for concurrent use.
 type feed struct {
 	waker     *waker
@@ -28,6 +28,7 @@ type feed struct {
 	closed      bool              // no more events will be published
 	subscribers map[*subscriber]struct{}
 	queued      bool // the feed is in the waker's queue
+	pace        pace
 }
 
 // event is a server-sent event.
@@ -45,7 +46,7 @@ type event struct {
 const eventOverhead = 96
 
 func newFeed(w *waker, maxEvents, maxBytes int) *feed {
-	return &feed{waker: w, maxEvents: maxEvents, maxBytes: maxBytes, subscribers: make(map[*subscriber]struct{})}
+	return &feed{waker: w, maxEvents: maxEvents, maxBytes: maxBytes, subscribers: make(map[*subscriber]struct{}), pace: pace{progress: make(chan struct{}, 1)}}
 }
 
 // publish appends an event and wakes the subscribers.
@@ -54,6 +55,7 @@ func (f *feed) publish(e event) {
 	defer f.mu.Unlock()
 	f.events = append(f.events, e)
 	f.bytes += len(e.body)
+	f.pace.unreadBytes += len(e.body)
 	if f.account == nil && f.budget != nil && !f.closed {
 		f.account = f.budget.NewCache(nodememory.EventFeeds, f.shrink)
 	}
@@ -88,6 +90,7 @@ func (f *feed) trimLocked(keep int) {
 func (f *feed) sizeLocked() int64 { return int64(f.bytes + eventOverhead*len(f.events)) }
 
 func (f *feed) dropLocked() {
+	f.markReadLocked(f.first + 1)
 	f.bytes -= len(f.events[0].body)
 	f.events[0] = event{} // Release the body, which the backing array would keep alive.
 	f.events = f.events[1:]
@@ -129,6 +132,11 @@ func (f *feed) read(from uint64, buf []event, maxBytes int) (n int, lost uint64,
 		buf[n] = unread[n]
 		size += len(buf[n].body)
 	}
+	if n > 0 {
+		f.markReadLocked(from + uint64(n))
+		f.pace.stalled = false
+		chans.Signal(f.pace.progress)
+	}
 	return n, 0, f.closed && n == len(unread)
 }
 
@@ -151,6 +159,7 @@ func (f *feed) unsubscribe(s *subscriber) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.subscribers, s)
+	chans.Signal(f.pace.progress)
 	return len(f.subscribers)
 }
 

@@ -227,6 +227,7 @@ func (w *streamWatch) receive(s *server) {
 		if info.Replaceable() {
 			w.publishLatest(from, info, body)
 		} else {
+			w.source.feed.awaitRoom(ctx, len(body), streams.DefaultStallTimeout)
 			w.publish(body)
 		}
 	}

@@ -38,7 +38,7 @@ func TestPublishedItemsWaitForPausedConsumer(t *testing.T) {
 	})
 }
 
-// A subscriber that stops reading does not block the producer. It is disconnected, and gets a gap when it resumes.
+// A subscriber that stops reading blocks the producer only once, for the stall timeout. It is disconnected, and gets a gap when it resumes.
 func TestPausedSubscriberDoesNotBlockStream(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestPausedSubscriberDoesNotBlockStream(t *testing.T) {
 		if line, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
 			t.Fatalf("got %q, %v", line, err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), streams.DefaultStallTimeout+2*time.Second)
 		defer cancel()
 		item := strings.Repeat("x", maxFeedBytes/16)
 		for range 24 {
@@ -70,5 +70,30 @@ func TestPausedSubscriberDoesNotBlockStream(t *testing.T) {
 			t.Errorf("%d subscribers are still connected", n)
 		}
 		c.follow(first.id, "streams/s").expect(`"kind":"gap","lost":`)
+	})
+}
+
+// A subscriber that keeps reading loses nothing in a burst that is larger than the feed.
+func TestSlowSubscriberSetsThePace(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		const count = 64
+		program, gateway := twoNodes(t)
+		p := must[*streams.Producer[string]](t)(streams.Produce[string](program, streams.Named("s")))
+		events := serve(t, gateway).follow("", "streams/s")
+		events.expect("ready")
+		go func() {
+			for i := range count {
+				if err := p.Send(t.Context(), fmt.Sprint("item ", i, " ", strings.Repeat("x", maxFeedBytes/16))); err != nil {
+					t.Error(err)
+				}
+			}
+		}()
+		for i := range count {
+			time.Sleep(100 * time.Millisecond)
+			if e := events.next(); !strings.Contains(e, fmt.Sprint("item ", i, " ")) {
+				t.Fatalf("event %d is %.100s", i, e)
+			}
+		}
 	})
 }
