@@ -102,6 +102,26 @@ func TestOptionsKeepRunTimeChanges(t *testing.T) {
 	})
 }
 
+// The option of a client that had no effect does not keep a replica's option from changing the setting later.
+func TestIneffectiveOptionIsNotRecorded(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, l := t.Context(), openPayments(t, net.Node(0))
+		checkNoError(t, l.SetRetention(ctx, collections.KeepFor(time.Hour))) // without a record, like an option of v0.14
+		client := must(collections.NewLogClient[payment](net.Node(1), "payments", collections.KeepFor(time.Minute)))
+		appendPayments(t, client, 1, 1, 0)
+		checkNoError(t, client.Close())
+		for _, age := range []time.Duration{time.Hour, 24 * time.Hour} {
+			other := openPayments(t, net.Node(1), collections.KeepFor(age), collections.Observer())
+			time.Sleep(time.Minute)
+			checkNoError(t, other.Close())
+			if i := must(l.Info(ctx)); i.KeepFor != age {
+				t.Errorf("after a start with KeepFor(%v), the log is %+v", age, i)
+			}
+		}
+	})
+}
+
 // The limit of a log without KeepBytes does not count as a setting.
 func TestInitialSizeLimitReplacesDefault(t *testing.T) {
 	t.Parallel()

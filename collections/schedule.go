@@ -68,8 +68,8 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 // Include the tick in the key to run every tick, or use a fixed key with Unique to skip ticks while the previous job is
 // unfinished.
 //
-// RunPeriodic waits while the queue is offline, full or over its quota. It returns an error if the configuration is
-// invalid, if a job cannot be encoded, or if the handle is closed.
+// RunPeriodic waits while the queue is offline, full or over its quota, and while a unique job whose key is not a string has a
+// dead letter. It returns an error if the configuration is invalid, if a job cannot be encoded, or if the handle is closed.
 func (q *PriorityQueue[P, K, V]) RunPeriodic(ctx context.Context, periodic Periodic, build func(tick time.Time) JobSpec[P, K, V]) error {
 	if build == nil {
 		return fault.NotApplied(errors.New("the function that builds the job is nil"))

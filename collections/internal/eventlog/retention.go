@@ -24,7 +24,7 @@ func (l *Log) storeRetention(ctx context.Context) error {
 		return nil
 	}
 	for _, o := range l.retention.Options() {
-		err := l.coll.StoreOption(ctx, o.InitialCommand())
+		err := l.storeInitial(ctx, o.Option)
 		if err == nil {
 			err = l.replaceMaxBytes(ctx, o.Option)
 		}
@@ -37,6 +37,28 @@ func (l *Log) storeRetention(ctx context.Context) error {
 	}
 	l.retentionStored.Store(true)
 	return nil
+}
+
+// storeInitial stores an option if the log has never had its setting. It sends no command if the log evidently has another value,
+// because the command would record this option as the one that has stored that value; see replica.Setting.
+func (l *Log) storeInitial(ctx context.Context, o replica.Option) error {
+	x := new(exchange.LogInspect)
+	if err := l.call(ctx, x, exchange.ModeOf(false)); err != nil {
+		return err
+	}
+	var hasOther bool
+	switch info := &x.Info; o.Setting {
+	case replica.SettingKeepBytes:
+		hasOther = info.MaxBytes == 0 && info.KeepBytes != replica.DefaultKeepBytes && info.KeepBytes != o.Value
+	case replica.SettingKeepFor:
+		hasOther = info.KeepFor != 0 && int64(info.KeepFor) != o.Value
+	case replica.SettingKeepUnread:
+		hasOther = info.KeepUnread && o.Value == 0
+	}
+	if hasOther {
+		return nil
+	}
+	return l.coll.StoreOption(ctx, o.InitialCommand())
 }
 
 // replaceMaxBytes stores an initial size limit in a log that still has replica.DefaultMaxBytes. The operation for initial settings

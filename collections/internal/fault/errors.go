@@ -94,7 +94,7 @@ func FieldLoss(cause error) error {
 }
 
 // ErrNoRoom is the ErrQueueFull of an Enqueue, which also fails if the queue is full of waiting jobs.
-var ErrNoRoom error = NoRoom("the queue is full and has no room for the jobs")
+var ErrNoRoom error = NoRoom("the queue is full and has no room for the jobs; wait for its workers, or raise its bound")
 
 // NoRoom is an ErrQueueFull with its own text.
 type NoRoom string

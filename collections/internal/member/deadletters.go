@@ -94,7 +94,7 @@ func blockedNote(n int) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the queue accepts no jobs, because its %d dead letters exceed its bound; retry or purge them, or set MaxFailed or FailedTTL in its policy", n)
+	return fmt.Sprintf("the queue accepts no jobs, because its %d dead letters exceed its bound; retry or purge them, or set MaxFailed or FailedTTL (--max-failed, --failed-ttl) in its policy", n)
 }
 
 // withholdItems empties a claim on a worker group that is blocked by its dead letters. It does not modify the previous cmd.Do.

@@ -271,7 +271,9 @@ func (c *member) ApplyOption(ctx context.Context, o replica.Option) error {
 		err = c.StoreOption(ctx, cmd)
 	}
 	if err == nil && !applies && stored != o.Value {
-		c.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option", "option", o.Setting, "value", o.Value, "stored", stored)
+		c.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option; "+
+			"change it with SetRetention, mosaik log retention or mosaik collection configure",
+			"option", o.Setting, "value", o.Setting.Display(o.Value), "stored", o.Setting.Display(stored))
 	}
 	return err
 }

@@ -63,6 +63,7 @@ func (c *Command) AddsJobs() bool {
 	n := 0
 	for i := range c.Do {
 		switch act := c.Do[i].Act; {
+		case c.Do[i].To == TopPriority: // an import must be able to restore all dead letters of a blocked queue
 		case act.Pushes():
 			n++
 		case act == Complete, act == Delete:

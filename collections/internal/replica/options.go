@@ -23,6 +23,18 @@ func (s Setting) String() string {
 	return [...]string{"KeepBytes", "KeepFor", "KeepUnread", "Quota"}[s]
 }
 
+// Display returns a value of the setting with the type of its option, for logs.
+func (s Setting) Display(value int64) any {
+	switch s {
+	case SettingKeepFor:
+		return time.Duration(value)
+	case SettingKeepUnread:
+		return value != 0
+	default:
+		return value
+	}
+}
+
 var optionSources = func() (ids [numSettings]RecordID) {
 	for s := range ids {
 		ids[s] = NewRecordID(BySource, "\x00option", uint64(s))
