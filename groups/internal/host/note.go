@@ -120,11 +120,19 @@ func (gs *groupStore) writeNoteAsync(n Note) {
 	})
 }
 
-// markReplaced records that the group has a successor, so that backups omit it even after the program has stopped naming it.
-func (gs *groupStore) markReplaced() {
-	if n := gs.currentNote(); !n.Replaced {
+// markPredecessorReplaced records that this group, which is online, has taken the place of its predecessor. Backups then omit the
+// predecessor even after the program has stopped naming it.
+func (l *loop) markPredecessorReplaced() {
+	if l.cfg.Predecessor.IsZero() {
+		return
+	}
+	old, err := l.svc.groupByID(l.cfg.Predecessor)
+	if err != nil {
+		return // the member had the new group before it started
+	}
+	if n := old.store.currentNote(); !n.Replaced {
 		n.Replaced = true
-		gs.writeNoteAsync(n)
+		old.store.writeNoteAsync(n)
 	}
 }
 

@@ -238,8 +238,8 @@ func (l *loop) publish(status *core.Status) {
 	if status.Online {
 		l.snapshots.CaughtUp()
 	}
-	if status.Fenced && !before.Fenced {
-		l.store.markReplaced()
+	if status.Online && !before.Online {
+		l.markPredecessorReplaced()
 	}
 	if status.Fenced && !before.Fenced && l.svc.hasSuccessor(l.cfg.ID) {
 		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
