@@ -642,7 +642,7 @@ const isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.cod
  * @property {AbortSignal} [signal] abandons the call, which then throws the signal's reason. An abandoned write may still
  *   be applied, at most once.
  *
- * @typedef {CallOptions | {} | null | void} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
+ * @typedef {CallOptions | {} | null | void} ExtraOptions A value that is not an object is ignored, because a method can be a callback, as of Array.map.
  */
 
 /** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
@@ -3513,7 +3513,7 @@ class Collection {
   }
 
   /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
-  clear(options) {
+  async clear(options) {
     return this._write("POST", "/clear", { signal: signalOf("clear", options) });
   }
 
@@ -3537,7 +3537,7 @@ class MosaikMap extends Collection {
    * Return the value of a key, or undefined.
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
-  get(key, { strong, signal, ...unknown } = {}) {
+  async get(key, { strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
@@ -3546,7 +3546,7 @@ class MosaikMap extends Collection {
    * Set the value of a key. It expires after ttl, unless that is 0.
    * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
    */
-  put(key, value, { ttl = 0, signal, ...unknown } = {}) {
+  async put(key, value, { ttl = 0, signal, ...unknown } = {}) {
     rejectUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value, signal });
   }
@@ -3724,7 +3724,7 @@ class MosaikMap extends Collection {
   }
 
   /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-  delete(key, options) {
+  async delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
@@ -3732,7 +3732,7 @@ class MosaikMap extends Collection {
    * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
    * @param {string} prefix @param {ExtraOptions} [options]
    */
-  deletePrefix(prefix, options) {
+  async deletePrefix(prefix, options) {
     return this._write("POST", "/delete-prefix", { query: { prefix }, signal: signalOf("deletePrefix", options) });
   }
 
@@ -3805,7 +3805,7 @@ class MosaikSet extends Collection {
 /** A replicated list. Positions start at 0. */
 class List extends Collection {
   /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
-  append(value, options) {
+  async append(value, options) {
     return this._write("POST", "", { body: value, signal: signalOf("append", options) });
   }
 
@@ -3834,7 +3834,7 @@ class List extends Collection {
    * Remove the first or last element. ok is false if the list was empty.
    * @param {CallOptions & {last?: boolean}} [options]
    */
-  pop({ last = false, signal, ...unknown } = {}) {
+  async pop({ last = false, signal, ...unknown } = {}) {
     rejectUnknownOptions("pop", unknown);
     return this._write("POST", "/pop", { query: { last }, signal });
   }
@@ -3849,13 +3849,13 @@ class List extends Collection {
 /** A single replicated value. */
 class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
-  get({ strong, signal, ...unknown } = {}) {
+  async get({ strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal });
   }
 
   /** Set the value. @param {any} value @param {ExtraOptions} [options] */
-  put(value, options) {
+  async put(value, options) {
     return this._write("PUT", "", { body: value, signal: signalOf("put", options) });
   }
 
@@ -3865,7 +3865,7 @@ class Cell extends Collection {
   }
 
   /** Remove the value. @param {ExtraOptions} [options] */
-  clear(options) {
+  async clear(options) {
     return this._write("DELETE", "", { signal: signalOf("clear", options) });
   }
 }
@@ -5349,18 +5349,18 @@ class Queue extends Collection {
    * Return the value of a job, or undefined.
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
-  get(key, { strong, signal, ...unknown } = {}) {
+  async get(key, { strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
   /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-  delete(key, options) {
+  async delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
   /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
-  retry(key, options) {
+  async retry(key, options) {
     return this._write("POST", "/retry", { query: { key }, signal: signalOf("retry", options) });
   }
 
@@ -5388,7 +5388,7 @@ class Queue extends Collection {
    * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
    * @param {ExtraOptions} [options]
    */
-  stats(options) {
+  async stats(options) {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats", signal: signalOf("stats", options) });
   }
 
@@ -5397,7 +5397,7 @@ class Queue extends Collection {
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
    * @param {any} key @param {ExtraOptions} [options]
    */
-  status(key, options) {
+  async status(key, options) {
     return this._transport.ask({
       method: "GET",
       path: this._path + "/status",
@@ -5480,7 +5480,7 @@ class Queue extends Collection {
    * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
    * @param {CallOptions & {forgetCompleted?: boolean}} [options]
    */
-  clear({ forgetCompleted = false, signal, ...unknown } = {}) {
+  async clear({ forgetCompleted = false, signal, ...unknown } = {}) {
     rejectUnknownOptions("clear", unknown);
     return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted }, signal });
   }
@@ -6065,7 +6065,7 @@ class Log {
    * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
    * @param {ExtraOptions} [options]
    */
-  info(options) {
+  async info(options) {
     return this.#transport.ask({ method: "GET", path: this.#path, signal: signalOf("info", options) });
   }
 
@@ -6159,7 +6159,7 @@ class Consumer {
    * Return the progress, including the offset of the oldest unfinished item and the lag.
    * @param {ExtraOptions} [options]
    */
-  info(options) {
+  async info(options) {
     return this._ask("GET", "", { signal: signalOf("info", options) });
   }
 
@@ -7010,7 +7010,7 @@ class Network {
    *
    * @param {string} name @param {any} [argument] @param {CallOptions & {timeout?: number}} [options]
    */
-  call(name, argument = null, { timeout, signal, ...unknown } = {}) {
+  async call(name, argument = null, { timeout, signal, ...unknown } = {}) {
     const limit = timeout ?? this._transport.timeout;
     rejectUnknownOptions("call", unknown);
     return this._transport.ask({
@@ -7053,7 +7053,7 @@ class Network {
    * Return the status of the network: nodes, groups, streams, functions, problems and events.
    * @param {ExtraOptions} [options]
    */
-  status(options) {
+  async status(options) {
     return this._transport.ask({ method: "GET", path: "status", signal: signalOf("status", options) });
   }
 

@@ -6,7 +6,7 @@ export type CallOptions = {
     signal?: AbortSignal | undefined;
 };
 /**
- * Any other value is ignored, because a method can be a callback, as of Array.map.
+ * A value that is not an object is ignored, because a method can be a callback, as of Array.map.
  */
 export type ExtraOptions = CallOptions | {} | null | void;
 /**

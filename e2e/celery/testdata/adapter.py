@@ -12,6 +12,7 @@ import kombu
 import mosaik
 from celery.app.task import Context
 from celery.exceptions import ImproperlyConfigured
+from kombu.common import Broadcast
 from kombu.utils import json
 
 TRANSPORT, TIMEOUT = "mosaik.celery:Transport", 60
@@ -98,6 +99,10 @@ class TransportTest(unittest.TestCase):
     def test_task_without_queue_is_rejected(self):
         with self.assertRaisesRegex(mosaik.Error, "has no queue for the key 'misspelled'"):
             self.connection.Producer().publish("x", "misspelled", exchange="tasks", headers={"task": "add"})
+
+    def test_broadcast_needs_no_worker(self):
+        self.addCleanup(celery.current_app.amqp.queues.pop, celery.current_app.amqp.queues.add(Broadcast("all")).name)
+        self.connection.Producer().publish("x", "celery", exchange="all", headers={"task": "add"})
 
     def test_unlimited_prefetch_is_bounded(self):
         self.publish("a", *range(257))

@@ -88,7 +88,7 @@ export class Collection {
   }
 
   /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
-  clear(options) {
+  async clear(options) {
     return this._write("POST", "/clear", { signal: signalOf("clear", options) });
   }
 
@@ -112,7 +112,7 @@ export class MosaikMap extends Collection {
    * Return the value of a key, or undefined.
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
-  get(key, { strong, signal, ...unknown } = {}) {
+  async get(key, { strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
@@ -121,7 +121,7 @@ export class MosaikMap extends Collection {
    * Set the value of a key. It expires after ttl, unless that is 0.
    * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
    */
-  put(key, value, { ttl = 0, signal, ...unknown } = {}) {
+  async put(key, value, { ttl = 0, signal, ...unknown } = {}) {
     rejectUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value, signal });
   }
@@ -299,7 +299,7 @@ export class MosaikMap extends Collection {
   }
 
   /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-  delete(key, options) {
+  async delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
@@ -307,7 +307,7 @@ export class MosaikMap extends Collection {
    * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
    * @param {string} prefix @param {ExtraOptions} [options]
    */
-  deletePrefix(prefix, options) {
+  async deletePrefix(prefix, options) {
     return this._write("POST", "/delete-prefix", { query: { prefix }, signal: signalOf("deletePrefix", options) });
   }
 
@@ -380,7 +380,7 @@ export class MosaikSet extends Collection {
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
   /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
-  append(value, options) {
+  async append(value, options) {
     return this._write("POST", "", { body: value, signal: signalOf("append", options) });
   }
 
@@ -409,7 +409,7 @@ export class List extends Collection {
    * Remove the first or last element. ok is false if the list was empty.
    * @param {CallOptions & {last?: boolean}} [options]
    */
-  pop({ last = false, signal, ...unknown } = {}) {
+  async pop({ last = false, signal, ...unknown } = {}) {
     rejectUnknownOptions("pop", unknown);
     return this._write("POST", "/pop", { query: { last }, signal });
   }
@@ -424,13 +424,13 @@ export class List extends Collection {
 /** A single replicated value. */
 export class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
-  get({ strong, signal, ...unknown } = {}) {
+  async get({ strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ strong, signal });
   }
 
   /** Set the value. @param {any} value @param {ExtraOptions} [options] */
-  put(value, options) {
+  async put(value, options) {
     return this._write("PUT", "", { body: value, signal: signalOf("put", options) });
   }
 
@@ -440,7 +440,7 @@ export class Cell extends Collection {
   }
 
   /** Remove the value. @param {ExtraOptions} [options] */
-  clear(options) {
+  async clear(options) {
     return this._write("DELETE", "", { signal: signalOf("clear", options) });
   }
 }

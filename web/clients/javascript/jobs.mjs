@@ -92,18 +92,18 @@ export class Queue extends Collection {
    * Return the value of a job, or undefined.
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
-  get(key, { strong, signal, ...unknown } = {}) {
+  async get(key, { strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
   }
 
   /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-  delete(key, options) {
+  async delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
   /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
-  retry(key, options) {
+  async retry(key, options) {
     return this._write("POST", "/retry", { query: { key }, signal: signalOf("retry", options) });
   }
 
@@ -131,7 +131,7 @@ export class Queue extends Collection {
    * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
    * @param {ExtraOptions} [options]
    */
-  stats(options) {
+  async stats(options) {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats", signal: signalOf("stats", options) });
   }
 
@@ -140,7 +140,7 @@ export class Queue extends Collection {
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
    * @param {any} key @param {ExtraOptions} [options]
    */
-  status(key, options) {
+  async status(key, options) {
     return this._transport.ask({
       method: "GET",
       path: this._path + "/status",
@@ -223,7 +223,7 @@ export class Queue extends Collection {
    * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
    * @param {CallOptions & {forgetCompleted?: boolean}} [options]
    */
-  clear({ forgetCompleted = false, signal, ...unknown } = {}) {
+  async clear({ forgetCompleted = false, signal, ...unknown } = {}) {
     rejectUnknownOptions("clear", unknown);
     return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted }, signal });
   }

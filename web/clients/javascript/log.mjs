@@ -241,7 +241,7 @@ export class Log {
    * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
    * @param {ExtraOptions} [options]
    */
-  info(options) {
+  async info(options) {
     return this.#transport.ask({ method: "GET", path: this.#path, signal: signalOf("info", options) });
   }
 
@@ -335,7 +335,7 @@ class Consumer {
    * Return the progress, including the offset of the oldest unfinished item and the lag.
    * @param {ExtraOptions} [options]
    */
-  info(options) {
+  async info(options) {
     return this._ask("GET", "", { signal: signalOf("info", options) });
   }
 

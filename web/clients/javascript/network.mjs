@@ -211,7 +211,7 @@ export class Network {
    *
    * @param {string} name @param {any} [argument] @param {CallOptions & {timeout?: number}} [options]
    */
-  call(name, argument = null, { timeout, signal, ...unknown } = {}) {
+  async call(name, argument = null, { timeout, signal, ...unknown } = {}) {
     const limit = timeout ?? this._transport.timeout;
     rejectUnknownOptions("call", unknown);
     return this._transport.ask({
@@ -254,7 +254,7 @@ export class Network {
    * Return the status of the network: nodes, groups, streams, functions, problems and events.
    * @param {ExtraOptions} [options]
    */
-  status(options) {
+  async status(options) {
     return this._transport.ask({ method: "GET", path: "status", signal: signalOf("status", options) });
   }
 

@@ -7,7 +7,7 @@ import { rejectUnknownOptions } from "./errors.mjs";
  * @property {AbortSignal} [signal] abandons the call, which then throws the signal's reason. An abandoned write may still
  *   be applied, at most once.
  *
- * @typedef {CallOptions | {} | null | void} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
+ * @typedef {CallOptions | {} | null | void} ExtraOptions A value that is not an object is ignored, because a method can be a callback, as of Array.map.
  */
 
 /** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */

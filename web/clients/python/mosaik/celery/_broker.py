@@ -54,6 +54,11 @@ def _on_task_received(sender: Any, request: Any, **_: Any) -> None:
 task_received.connect(_on_task_received)
 
 
+def _is_broadcast(exchange: str) -> bool:
+    """Report whether an exchange sends each task to all running workers, of which there may be none."""
+    return any(q.exchange.name == exchange and q.exchange.type == "fanout" for q in current_app.amqp.queues.values())
+
+
 def _check_isolation(client: Any) -> None:
     """Reject the settings that would keep an application's tasks apart with another transport."""
     scheme, separator, _ = (client.hostname or "").partition("://")
@@ -206,7 +211,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         pending = call(store, lambda: writes(store, [outgoing]), limits)
         for write in pending:
             call(store, write, limits)
-        if not pending and "task" in message["headers"]:
+        if not pending and "task" in message["headers"] and not _is_broadcast(exchange):
             raise Error(
                 "invalid_argument",
                 f"the task was not sent, because the exchange {exchange} has no queue for the key {routing_key!r};"
