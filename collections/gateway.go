@@ -33,6 +33,15 @@ func (*options) NeedsReplica(opts []Option) bool {
 	return err == nil && (o.Votes || o.Quota != nil)
 }
 
+// CheckKind implements clientopt.CheckKind.
+func (*options) CheckKind(kind, name string, opts []Option) error {
+	o, err := parseOptions(name, opts)
+	if err != nil {
+		return err
+	}
+	return o.checkScopes(engine.Kind{Name: kind}, roleWriter)
+}
+
 // OpenTyped implements clientopt.OpenTyped.
 func (*options) OpenTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (io.Closer, error) {
 	pairs := [...]struct{ keyed, unkeyed coding.Pair }{

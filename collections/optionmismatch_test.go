@@ -39,6 +39,7 @@ func TestIgnoredOption(t *testing.T) {
 			}
 		}
 
+		opened(collections.NewMapClient[int, int](node, "m", collections.ExpectMembers(1)))
 		shared := collections.DefineMap[int, int]("shared", quota, collections.ExpectMembers(1))
 		opened(shared.Writer(node))
 		opened(shared.Reader(node))

@@ -32,7 +32,7 @@ var (
 )
 
 // Option configures a handle. Opening fails for an option that does not apply to the handle's kind, such as [Quota] for
-// a log, or to its role, such as Quota for a client. The options of a definition, such as [DefineMap], are shared by all
+// a log, for Quota in a reader or a client, and for [WithStorage] in a client. The options of a definition, such as [DefineMap], are shared by all
 // roles, so they are checked only against the kind.
 type Option func(*options) error
 
@@ -149,7 +149,7 @@ func WithStorage(s logstore.Store) Option {
 // ExpectMembers sets the expected number of writers. More than half of them must be present to bootstrap the
 // collection. The default is the node's number; see [mosaik.WithMembers]. Without either, the first writer on one host bootstraps
 // the collection, and writers on several hosts need the complete list of peers; see [groups.ExpectMembers].
-func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups.ExpectMembers(n))) }
+func ExpectMembers(n int) Option { return WithGroup(groups.ExpectMembers(n)) }
 
 // Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never
 // bootstraps the collection. Use it for a process that needs local reads or transactions, but must not count toward the
@@ -157,25 +157,25 @@ func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups
 //
 // A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without this option it
 // may bootstrap the collection while those nodes are down.
-func Observer() Option { return scopeObserver.of(WithGroup(groups.WithPreference(groups.Observer))) }
+func Observer() Option { return WithGroup(groups.WithPreference(groups.Observer)) }
 
 // Voter lets a [JSON] handle vote and bootstrap the collection, as handles with Go types do by default. Use it for a
 // process that stores collections for other programs without knowing their types. Such a handle declares no types; the
-// first writer with Go types does. The option does not apply to readers and clients.
+// first writer with Go types does. Readers and clients ignore the option.
 func Voter() Option {
-	return scopeVoter.of(func(o *options) error {
+	return func(o *options) error {
 		o.Votes = true
 		return nil
-	})
+	}
 }
 
 // WithEarlyCommit lets a write on one of two or three voters return after one round trip instead of two, and lets the watches of
 // that voter report other writes sooner. Pass it to all replica handles. Clients and their workers benefit through their member,
-// so the option does not apply to them. It is not stored, so a rolling restart can add or remove it.
+// and ignore the option. It is not stored, so a rolling restart can add or remove it.
 //
 // A write is still stored on a quorum before it returns, but a local or stale read on the leader can then miss it, as on any other
 // replica. Strong reads stay linearizable, and wait for the writes in flight. See [groups.WithEarlyCommit].
-func WithEarlyCommit() Option { return scopeWithEarlyCommit.of(WithGroup(groups.WithEarlyCommit())) }
+func WithEarlyCommit() Option { return WithGroup(groups.WithEarlyCommit()) }
 
 // ShareValues lets the reads of a handle return values that share their slices, maps and pointers with other readers.
 // [MapReader.Get], [CellReader.Load] and the reads of a [Once] then use a cache instead of decoding a copy for each call.

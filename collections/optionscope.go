@@ -28,23 +28,19 @@ func replicaRole(reader bool) role {
 type optionScope struct {
 	name      string
 	kinds     []engine.Kind // that apply the option; nil means all
-	ignoredBy []role
+	ignoredBy []role        // only if the caller would rely on the option; the other options for replicas may reach a client
 }
 
 var (
 	scopeBounded          = &optionScope{name: "Bounded", kinds: []engine.Kind{engine.KindVec, engine.KindQueue}}
 	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []engine.Kind{engine.KindLog}}
-	scopeExpectMembers    = &optionScope{name: "ExpectMembers", ignoredBy: []role{roleClient}}
 	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}
 	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []engine.Kind{engine.KindMap, engine.KindLock, engine.KindKeyedLock, engine.KindLog}}
-	scopeObserver         = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
 	scopeQuota            = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
-	scopeShareValues      = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}, ignoredBy: []role{roleClient}}
-	scopeVoter            = &optionScope{name: "Voter", ignoredBy: []role{roleReader, roleClient}}
-	scopeWithEarlyCommit  = &optionScope{name: "WithEarlyCommit", ignoredBy: []role{roleClient}}
+	scopeShareValues      = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}}
 	scopeWithStorage      = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
 )
 
@@ -74,7 +70,7 @@ func (o *options) checkScopes(k engine.Kind, r role) error {
 	}
 	for _, s := range o.scopes {
 		switch {
-		case s.kinds != nil && !slices.Contains(s.kinds, k):
+		case s.kinds != nil && !slices.ContainsFunc(s.kinds, func(x engine.Kind) bool { return x.Name == k.Name }):
 			return fmt.Errorf("collections: %s %q: the option %s does not apply to a %[1]s; remove it", k.Name, o.Name, s.name)
 		case slices.Contains(s.ignoredBy, r) && !o.shared:
 			return fmt.Errorf("collections: %s %q: the option %s does not apply to a %s; remove it, or share the options in a definition such as DefineMap",

@@ -6,7 +6,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -147,16 +149,17 @@ func TestInvalidOptions(t *testing.T) {
 	vtime.Run(t, func(t *testing.T) {
 		gateway := vtime.Net(t, 1).Node(0)
 		for want, o := range map[string]Option{
-			"the token has 0 characters":    Token(" "),
-			"the token has 5 characters":    Token("short"),
-			"does not start with a slash":   Prefix("ops"),
-			"web: Origins: ":                Origins("shop.example"),
-			"with xn--":                     Origins("https://bücher.example"),
-			`unknown kind "maps"`:           Collection("maps", "m"),
-			"the name is empty":             Collection("map", ""),
-			"the function is nil":           Authorize(nil),
-			"option 0 is nil":               nil,
-			"web: Origins: invalid origin ": Origins("*"),
+			"the token has 0 characters":      Token(" "),
+			"the token has 5 characters":      Token("short"),
+			"does not start with a slash":     Prefix("ops"),
+			"web: Origins: ":                  Origins("shop.example"),
+			"with xn--":                       Origins("https://bücher.example"),
+			`unknown kind "maps"`:             Collection("maps", "m"),
+			"KeepFor does not apply to a map": Collection("map", "m", collections.KeepFor(time.Hour)),
+			"the name is empty":               Collection("map", ""),
+			"the function is nil":             Authorize(nil),
+			"option 0 is nil":                 nil,
+			"web: Origins: invalid origin ":   Origins("*"),
 		} {
 			serve(t, gateway, o).want(500, want, "GET", "", "")
 		}

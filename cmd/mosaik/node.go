@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -99,8 +100,8 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			if leaderTag != "" {
 				cfg.Access = append(cfg.Access, collections.WithGroup(groups.PreferLeader(leaderTag)))
 			}
-			if earlyCommit { // The node's clients get these options too, and would warn about collections.WithEarlyCommit.
-				cfg.Access = append(cfg.Access, collections.WithGroup(groups.WithEarlyCommit()))
+			if earlyCommit {
+				cfg.Access = append(cfg.Access, collections.WithEarlyCommit())
 			}
 			if noComparison {
 				cfg.Access = append(cfg.Access, collections.WithGroup(groups.WithoutStateComparison()))
@@ -202,7 +203,9 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 
 // checkStorage rejects flags that ask for replicas, unless the node has been told where to keep them.
 func checkStorage(cmd *cobra.Command, cfg *daemon.Config) error {
-	wantsReplicas := len(cfg.Collections) > 0 || cmd.Flags().Changed("members") || cfg.Quota != nil
+	// A relay may share the environment of the storage nodes.
+	inheritsMembers := os.Getenv(mosaik.MembersEnv) != "" && cmd.Flags().Changed("http") && !cfg.NoAPI
+	wantsReplicas := len(cfg.Collections) > 0 || cmd.Flags().Changed("members") || inheritsMembers || cfg.Quota != nil
 	switch {
 	case cfg.InMemory && cfg.Data != "":
 		return errors.New("--in-memory and --data are mutually exclusive")

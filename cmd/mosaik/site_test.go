@@ -85,6 +85,8 @@ func (s *site) fail(want, line string) {
 func (s *site) daemon(dir string, flags ...string) (stop func()) {
 	if s.disk {
 		flags = append(flags, "--data", dir)
+	} else {
+		flags = append(flags, "--in-memory")
 	}
 	ctx, cancel := context.WithCancel(s.Context())
 	run := s.prepare(ctx, io.Discard, "node NETWORK --log error", flags...)

@@ -78,7 +78,7 @@ func (k *Kind) Connect(net *mosaik.Network, name string, opts ...collections.Opt
 	}
 	c := &Conn{Client: client, net: net, name: name, opts: opts}
 	if clientopt.NeedsReplica(opts) {
-		if c.replica, err = k.Replica(net, name, opts...); err != nil {
+		if c.replica, err = k.Replica(net, name, append(slices.Clip(opts), clientopt.Passive[collections.Option]())...); err != nil {
 			_ = client.Close()
 			return nil, err
 		}

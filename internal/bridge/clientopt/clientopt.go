@@ -15,8 +15,8 @@ import (
 )
 
 // Passive returns an option for the clients of the command and of HTTP servers. At a local replica, such a client deduplicates a
-// write only if the caller gives it an identity. It does not warn about options for replicas, because its opener passes the same
-// options to both.
+// write only if the caller gives it an identity. A passive handle ignores options for other kinds and roles, because its opener passes
+// the same options to all.
 func Passive[O ~func(P) error, P interface{ SetPassive() }]() O {
 	return func(options P) error {
 		options.SetPassive()
@@ -37,6 +37,14 @@ func Gateway[O ~func(P) error, P interface{ SetGateway() }]() O {
 func NeedsReplica[O ~func(P) error, P interface{ NeedsReplica([]O) bool }](opts []O) bool {
 	var options P
 	return options.NeedsReplica(opts)
+}
+
+// CheckKind returns an error if one of the options is invalid, or does not apply to a kind of collection.
+func CheckKind[O ~func(P) error, P interface {
+	CheckKind(kind, name string, opts []O) error
+}](kind, name string, opts []O) error {
+	var options P
+	return options.CheckKind(kind, name, opts)
 }
 
 type extendWaitKey struct{}

@@ -30,6 +30,7 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 	api := web.Handler(d.net, opts...)
 	routes := httpserver.Routes{API: api, Metrics: d.metrics, Ready: d.checkReady}
 	if isGateway := !d.cfg.Replicates() && !d.cfg.NoAPI; isGateway {
+		d.cfg.Log.Info("this node replicates no collections, because it has neither --data nor --in-memory")
 		routes.Ready = func(ctx context.Context) error { return web.Ready(ctx, api) }
 	}
 	if !d.cfg.NoAPI {

@@ -44,5 +44,5 @@ func rejectNamesakes(groups []node.StoredGroup) error {
 	}
 	return fmt.Errorf("the %s %s has another collection secret or other ticket validators than this node: "+
 		"start the node with the settings that the data was written with, or give the original ones in $MOSAIK_COLLECTION_FIRST_SECRET and --created-with-ticket; "+
-		`to start without that data, remove it with "mosaik store delete"`, origin, names.Label(groups[0].Name, groups[0].ID.Short()))
+		`to start without that data, remove each collection that "mosaik store list DATA/store" shows for those settings with "mosaik store delete"`, origin, names.Label(groups[0].Name, groups[0].ID.Short()))
 }
