@@ -3335,6 +3335,9 @@ class Transport {
         if (grant) await release(grant);
         return !grant;
       } catch (e) {
+        // The server reports each loss once.
+        if (e instanceof TrimmedError)
+          console.warn(`a worker that was stopping has learned of lost items: ${e.message}`);
         return e instanceof MosaikError && e.code === "aborted" && !e._body.replicated; // Otherwise a lease expires.
       }
     };

@@ -3,7 +3,7 @@
 import { Admission } from "./admission.mjs";
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { encoded, queryText } from "./encoding.mjs";
-import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
+import { hasCode, invalid, isTemporary, MosaikError, TrimmedError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
@@ -200,6 +200,9 @@ export class Transport {
         if (grant) await release(grant);
         return !grant;
       } catch (e) {
+        // The server reports each loss once.
+        if (e instanceof TrimmedError)
+          console.warn(`a worker that was stopping has learned of lost items: ${e.message}`);
         return e instanceof MosaikError && e.code === "aborted" && !e._body.replicated; // Otherwise a lease expires.
       }
     };

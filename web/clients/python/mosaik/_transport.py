@@ -13,7 +13,7 @@ from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import MAX_CACHED_PATHS, parameters
-from ._errors import Error, is_temporary
+from ._errors import Error, TrimmedError, is_temporary, logger
 from ._existence import Existence
 from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
@@ -192,6 +192,8 @@ class Transport:
                 if grant := await self.ask(self._as_cleanup(poll(Lane.RELEASE, 0, 0, None))):
                     await release(grant)
             except Error as e:
+                if isinstance(e, TrimmedError):  # The server reports each loss once.
+                    logger.warning("a worker that was stopping has learned of lost items: %s", e)
                 return e.code == "aborted" and not e._body.get("replicated")
             return not grant
 
