@@ -132,8 +132,9 @@ func (f *feed) read(from uint64, buf []event, maxBytes int) (n int, lost uint64,
 		buf[n] = unread[n]
 		size += len(buf[n].body)
 	}
-	if n > 0 {
-		f.markReadLocked(from + uint64(n))
+	end := f.first + uint64(len(f.events)-len(unread)+n)
+	if n > 0 || end > f.pace.readTo { // A new subscriber starts after the unread events.
+		f.markReadLocked(end)
 		f.pace.stalled = false
 		chans.Signal(f.pace.progress)
 	}

@@ -49,5 +49,6 @@ func (f *feed) hasRoom(size int) bool {
 	unread := int(f.first + uint64(len(f.events)) - f.pace.readTo)
 	bytes := int64(f.pace.unreadBytes + size + eventOverhead*unread)
 	fits := unread < f.maxEvents/unreadFraction && bytes <= min(int64(f.maxBytes), f.account.Share())/unreadFraction
-	return fits || unread == 0 || f.pace.stalled || len(f.subscribers) == 0
+	abandoned := f.pace.stalled || len(f.subscribers) == 0 // A subscriber that has left may never return.
+	return fits || unread == 0 || abandoned
 }

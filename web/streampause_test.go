@@ -97,3 +97,34 @@ func TestSlowSubscriberSetsThePace(t *testing.T) {
 		}
 	})
 }
+
+// The items that arrived without a subscriber do not delay the next one.
+func TestNewSubscriberSkipsUnreadItems(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		p := must[*streams.Producer[string]](t)(streams.Produce[string](program, streams.Named("s")))
+		send := func(item string) {
+			if err := p.Send(t.Context(), item); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := serve(t, gateway)
+		first := c.follow("", "streams/s")
+		first.expect("ready")
+		first.stop()
+		time.Sleep(time.Second)
+		for range 8 {
+			send(strings.Repeat("x", maxFeedBytes/16))
+		}
+		time.Sleep(time.Second)
+		second := c.follow("", "streams/s")
+		second.expect("ready")
+		start := time.Now()
+		send("next")
+		second.expect("next")
+		if took := time.Since(start); took >= streams.DefaultStallTimeout/2 {
+			t.Errorf("the item took %v", took)
+		}
+	})
+}
