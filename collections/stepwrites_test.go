@@ -130,9 +130,8 @@ func (w *stepWorld) runAttempts(attempts ...func(context.Context)) {
 	}))
 }
 
-// Every write method gives a retry its first outcome, and accepts a repetition within an attempt.
+// Every write method gives a retry its first outcome. A retry with other arguments may fail instead, but never writes.
 func TestStepWriteMethods(t *testing.T) {
-	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, kind := range stepKinds() {
 		for _, role := range []string{"replica", "local client", "remote client"} {
@@ -148,9 +147,11 @@ func TestStepWriteMethods(t *testing.T) {
 						handle = kind.client(w.net.Node(1))
 					}
 					kind.checkComplete(w.T, handle)
-					for _, call := range kind.calls {
-						if reflect.ValueOf(handle).MethodByName(call[0].(string)).IsValid() {
-							kind.checkCall(w, replica, handle, call, role == "remote client")
+					for i, call := range kind.calls {
+						for j, again := range kind.calls {
+							if again[0] == call[0] && reflect.ValueOf(handle).MethodByName(call[0].(string)).IsValid() {
+								kind.checkCall(w, replica, handle, call, again, i == j, role == "remote client")
+							}
 						}
 					}
 				})
@@ -169,14 +170,17 @@ func (k stepKind) checkComplete(t *testing.T, handle any) {
 	}
 }
 
-func (k stepKind) checkCall(w *stepWorld, replica, handle any, call methodCall, remote bool) {
+// checkCall runs a job whose retry makes the call again, which is the same call if equal is set.
+func (k stepKind) checkCall(w *stepWorld, replica, handle any, call, again methodCall, equal, remote bool) {
 	for _, c := range k.reset {
 		_, _, err := c.on(w.Context(), replica)
 		checkNoError(w.T, err)
 	}
 	var first, state string
-	repeat := func(ctx context.Context, again methodCall) {
-		if got, duplicate, err := again.on(collections.Step(ctx, "s"), handle); got != first || !duplicate || err != nil {
+	repeat := func(ctx context.Context) {
+		got, duplicate, err := again.on(collections.Step(ctx, "s"), handle)
+		rejected := !equal && errors.Is(err, collections.ErrStepReused)
+		if !rejected && (got != first || !duplicate || err != nil) {
 			w.Errorf("%v, then %v: got %s(duplicate: %v, %v), want %s", call, again, got, duplicate, err, first)
 		}
 		if got := contentsOf(ctx, replica); got != state {
@@ -189,16 +193,11 @@ func (k stepKind) checkCall(w *stepWorld, replica, handle any, call methodCall, 
 			w.Errorf("%v: duplicate: %v, %v", call, duplicate, err)
 		}
 		first, state = text, contentsOf(ctx, replica)
-	}}
-	for _, again := range k.calls {
-		if again[0] == call[0] {
-			attempts = append(attempts, func(ctx context.Context) { repeat(ctx, again) })
-		}
-	}
-	if remote {
+	}, repeat}
+	if remote && equal {
 		attempts = append(attempts, func(ctx context.Context) {
 			loseResponse(w.T, collections.Step(ctx, "s"), handle, call)
-			repeat(ctx, call)
+			repeat(ctx)
 		})
 	}
 	w.runAttempts(attempts...)
