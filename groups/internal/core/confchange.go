@@ -21,6 +21,7 @@ type confChanger struct {
 	waitsForAbsent bool                        // the last plan found nothing to wait for except the removal of absent members
 	pending        bool                        // a change is in the log but not applied
 	pendingIndex   uint64                      // raft index of that change
+	pendingMember  uint64                      // member whose role that change affects; zero if an earlier leader has proposed it
 	joins          []joinRequest               // join requests, oldest first
 	leaving        map[uint64]bool             // members that asked to be removed
 	expelled       map[id.PeerID]time.Duration // peers that a user asked to remove, with the time of the last request
@@ -328,6 +329,7 @@ func (c *confChanger) onExpel(m *wire.Expel) {
 func (c *confChanger) propose(op member.Op) {
 	if last, err := c.log.LastIndex(); err == nil && c.rn.ProposeConfChange(encodeChange(op)) {
 		c.onAppended(last + 1)
+		c.pendingMember = op.Member.ID
 	}
 	c.schedulePlan()
 }

@@ -460,6 +460,9 @@ func (d *departure) isSpare(row *member.Row) bool {
 // which promotes a learner because it no longer counts this member. Raft aborts the transfer after an election timeout.
 func (d *departure) transferLeadership() {
 	states, current := d.r.monitor.states(0), d.rn.BasicStatus().LeadTransferee
+	if c := &d.r.confChanger; c.pending { // a voter that is being demoted would depose this leader, and then lose the election
+		states = slices.DeleteFunc(states, func(s member.State) bool { return s.ID == c.pendingMember })
+	}
 	best, _ := member.Successor(states)
 	if i := slices.IndexFunc(states, func(s member.State) bool { return s.ID == current }); i >= 0 {
 		if same, _ := member.Successor(states[i : i+1]); same != 0 && d.r.quorumSync() > 0 {
