@@ -161,6 +161,7 @@ func TestSlowLinkCatchUp(t *testing.T) {
 func TestSlowLinkMergeSendsCallsOnce(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	onSlowLinks(t, func(s *fixture, _ time.Duration) {
+		s.NamesMergePolicy = true
 		s.partition(func(i int) int { return i / 2 }, 4)
 		for i := range 4 {
 			s.Start(i, core.Normal, 1)
