@@ -132,6 +132,7 @@ func (w *stepWorld) runAttempts(attempts ...func(context.Context)) {
 
 // Every write method gives a retry its first outcome. A retry with other arguments may fail instead, but never writes.
 func TestStepWriteMethods(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, kind := range stepKinds() {
 		for _, role := range []string{"replica", "local client", "remote client"} {
