@@ -325,8 +325,11 @@ func conflictFaults(w *testEnv) []fault {
 	connect(0, 1)
 	connect(2, 3)
 	return []fault{{[]string{"MosaikHistoryConflict twice"}, func() {
-		for _, m := range members {
+		for _, m := range members { // a history without writes would just join the other
 			if err := m.When().Online(w.ctx); err != nil {
+				w.Error(err)
+			}
+			if _, err := m.Execute(w.ctx, add{1}); err != nil {
 				w.Error(err)
 			}
 		}

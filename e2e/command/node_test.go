@@ -27,7 +27,7 @@ func TestOrderedStart(t *testing.T) {
 	s.run("collection create --wait 60s NET map stock")
 }
 
-// A restored collection that the node no longer opens does not fail the next backup.
+// A restored collection that the node no longer opens fails the next backup, unless it is excluded. The others are saved anyway.
 func TestBackupWithUnusedRestoredCollection(t *testing.T) {
 	tier.Need(t, tier.CI, "the backup waits 30 s for the unused collection")
 	t.Parallel()
@@ -40,7 +40,10 @@ func TestBackupWithUnusedRestoredCollection(t *testing.T) {
 
 	s.run("restore first --data restored")
 	s.startAlone("--data restored --map stock")
-	s.run("backup NET nightly")
+	if out, err := s.command("backup NET nightly").CombinedOutput(); err == nil || !strings.Contains(string(out), "but not map unused") {
+		t.Errorf("the backup ends with %v:\n%s", err, out)
+	}
+	s.run("backup NET complete --exclude unused")
 	s.run("verify nightly")
 	s.run("restore nightly --data again")
 }
