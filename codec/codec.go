@@ -51,6 +51,10 @@ type config struct {
 	anyOrder bool
 	// key is true if the values are map keys.
 	key bool
+	// strict is true for a codec from Strict.
+	strict bool
+	// unregistered holds the types whose registered codecs are ignored.
+	unregistered map[reflect.Type]bool
 }
 
 // AnyMapOrder makes Decode accept map entries in any order, as programs in other languages may write them. Duplicate
@@ -68,6 +72,7 @@ var programCache sync.Map // reflect.Type -> *program
 
 // For returns the default codec for T. It uses the first of these formats that applies:
 //
+//   - the codec that was passed to [Register] for T,
 //   - [Proto], if T is a protobuf message,
 //   - the type's binary methods, if *T declares UnmarshalBinary and either AppendBinary or MarshalBinary,
 //   - postcard, which the package documentation describes.
@@ -79,28 +84,59 @@ func For[T any](opts ...Option) (Codec[T], error) {
 	return typed[T](p, o, err)
 }
 
-// formatFor returns either a postcard program or an external format for t.
+// formatFor is formatOf with options.
 func formatFor(t reflect.Type, opts []Option) (*program, *external, error) {
-	var cfg config
+	cfg, err := configOf(t, opts)
+	if err != nil {
+		return nil, nil, err
+	}
+	return formatOf(t, cfg)
+}
+
+func configOf(t reflect.Type, opts []Option) (cfg config, err error) {
 	for _, o := range opts {
 		if err := o(&cfg); err != nil {
-			return nil, nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
+			return cfg, fmt.Errorf("%w %v: %w", ErrType, t, err)
 		}
 	}
+	return cfg, nil
+}
+
+// formatOf returns either a postcard program or an external format for t.
+func formatOf(t reflect.Type, cfg config) (*program, *external, error) {
+	elem := registrable(t)
+	switch r := cfg.registrationOf(elem); {
+	case r != nil && elem == t:
+		return nil, binaryFormat(t, r, cfg), nil
+	case r != nil && cfg.key:
+		return nil, pointerFormat(binaryFormat(elem, r, cfg)), nil
+	case r == nil && !cfg.key:
+		if e, err := ownFormat(t, cfg); e != nil || err != nil {
+			return nil, e, err
+		}
+	}
+	p, err := programFor(t, cfg)
+	if err == nil && p.root.kind == kBinary {
+		return nil, binaryFormat(t, nil, cfg), nil
+	}
+	return p, nil, err
+}
+
+// ownFormat returns the format of a protobuf message or of a type with binary methods, and nil for other types.
+func ownFormat(t reflect.Type, cfg config) (*external, error) {
 	switch name, ok, err := messageName(t); {
 	case err != nil:
-		return nil, nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
+		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 	case ok:
-		return nil, protoFormat(name), nil
+		return protoFormat(t, name, cfg), nil
 	}
 	switch hasMethods, err := hasBinaryMethods(t); {
 	case err != nil:
-		return nil, nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
+		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 	case hasMethods:
-		return nil, binaryFormat(t), nil
+		return binaryFormat(t, nil, cfg), nil
 	}
-	p, err := programFor(t, cfg)
-	return p, nil, err
+	return nil, nil
 }
 
 // typed wraps a format in a Codec[T]. The wrappers are kept small, because the compiler instantiates their methods for
@@ -119,15 +155,11 @@ func typed[T any](p *program, o *external, err error) (Codec[T], error) {
 // Key returns a codec for map keys. It is like [For], but it rejects NaN and encodes -0 as +0, so that two keys are
 // equal exactly if their encodings are equal.
 //
-// Key returns an [ErrType] if K contains a pointer, an interface, an excluded field, a time.Time or a url.URL. See
-// [Ordering] for the sort order of keys.
+// Key returns an [ErrType] if K contains a pointer, an interface, an excluded field, a time.Time or a url.URL, except inside
+// a type with binary methods or a registered codec. K itself may point to a type with a registered codec. See [Ordering] for
+// the sort order of keys.
 func Key[K comparable]() (Codec[K], error) {
-	t := reflect.TypeFor[K]()
-	p, err := programFor(t, config{key: true})
-	if err == nil && p.root.kind == kBinary {
-		return typed[K](nil, binaryFormat(t), nil)
-	}
-	return typed[K](p, nil, err)
+	return typed[K](formatOf(reflect.TypeFor[K](), config{key: true}))
 }
 
 // Must returns c, and panics if err is not nil. It is intended for package-level variables and tests.
@@ -139,7 +171,7 @@ func Must[T any](c Codec[T], err error) Codec[T] {
 }
 
 func programFor(t reflect.Type, cfg config) (*program, error) {
-	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key
+	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key && !cfg.strict && len(cfg.unregistered) == 0
 	if cacheable {
 		if p, ok := programCache.Load(t); ok {
 			return p.(*program), nil
@@ -156,8 +188,18 @@ func programFor(t reflect.Type, cfg config) (*program, error) {
 	return p, nil
 }
 
+// programOf returns the program of a codec from this package's For, Key or Proto, and nil for any other.
+func programOf(c any) *program {
+	if own, ok := c.(interface{ compiled() *program }); ok {
+		return own.compiled()
+	}
+	return nil
+}
+
 // postcard is the Codec for a program.
 type postcard[T any] program
+
+func (pc *postcard[T]) compiled() *program { return (*program)(pc) }
 
 // Name implements [Codec].
 func (*postcard[T]) Name() string { return "postcard/1" }

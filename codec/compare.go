@@ -4,7 +4,7 @@ import "fmt"
 
 // Comparison reports which values of a writer's type a reader's type can represent. It is safe for concurrent use.
 type Comparison struct {
-	// root reads the writer's values as the reader's type. It is nil if the types are equal.
+	// root reads the writer's values as the reader's type. It is nil if every value fits.
 	root *shape
 	// loss is the result of Loss.
 	loss error
@@ -25,21 +25,28 @@ func Compare(writer, reader string) (*Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Comparison{root, x.loss, new(x.unread)}, nil
+	return x.comparison(root), nil
 }
 
 // CompareCodec is like [Compare] for the values that c encodes. Its Check also recognizes the zero value of a type with
 // binary methods, which a description does not specify.
 func CompareCodec[T any](c Codec[T], reader string) (*Comparison, error) {
-	own, ok := c.(*postcard[T])
-	if !ok || own.description == reader {
+	own := programOf(c)
+	if own == nil || own.description == reader {
 		return Compare(Description(c), reader)
 	}
 	root, x, err := resolveShape(own.root, reader)
 	if err != nil {
 		return nil, err
 	}
-	return &Comparison{root, x.loss, new(x.unread)}, nil
+	return x.comparison(root), nil
+}
+
+func (r *resolver) comparison(root *shape) *Comparison {
+	if r.loss == nil && !r.mayLose {
+		root = nil
+	}
+	return &Comparison{root, r.loss, new(r.unread)}
 }
 
 // resolveDescriptions parses both descriptions and returns the shape that reads values of the writer's type as the
@@ -58,17 +65,15 @@ func resolveShape(from *shape, reader string) (*shape, *resolver, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
-	x := &resolver{done: map[match]*shape{}}
-	root, err := x.build(match{from, to, false}, "")
-	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
-	}
-	return root, x, nil
+	return resolvePair(from, to)
 }
 
 // Loss returns nil if the reader's type can represent every value of the writer's type. Otherwise it returns an
 // [ErrLoss] that names an affected field.
 func (c *Comparison) Loss() error { return c.loss }
+
+// NeedsCheck reports whether Check can fail. That is the case if there is a Loss, or if only the reader describes its protobuf fields.
+func (c *Comparison) NeedsCheck() bool { return c.root != nil }
 
 // Unread returns the paths of the fields that the writer's type has and the reader's type lacks, such as Items[].Price. A
 // struct type that occurs in several places contributes only the first. The caller must not modify the result.
@@ -86,7 +91,7 @@ func (c *Comparison) Unread() []string {
 //
 // Check uses constant memory and is faster than Decode.
 func (c *Comparison) Check(value []byte) error {
-	if c.loss == nil {
+	if !c.NeedsCheck() {
 		return nil
 	}
 	r := reader{buf: value}

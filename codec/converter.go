@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Converter converts encoded values of one type to encoded values of another, without a Go type for either.
@@ -54,7 +56,7 @@ func Convert(name, from, to string) (*Converter, error) {
 	if from == to {
 		return &Converter{}, nil
 	}
-	if name != "postcard/1" {
+	if name != "postcard/1" && wirefmt.PlainType(from) != wirefmt.PlainType(to) {
 		return nil, fmt.Errorf("%w: codec %.40q cannot convert %.100q to %.100q", ErrIncompatible, name, from, to)
 	}
 	root, x, err := resolveDescriptions(from, to)
@@ -64,23 +66,34 @@ func Convert(name, from, to string) (*Converter, error) {
 	return x.converter(from, root)
 }
 
-// converter returns a converter for values of the type from. root must have been built by r.
-func (r *resolver) converter(from string, root *shape) (*Converter, error) {
+// fieldConverter returns a converter that has no zero values, so values must have all that the target type needs. from describes their
+// type. root must have been built by r.
+func (r *resolver) fieldConverter(from string, root *shape) *Converter {
 	c := &Converter{from: from, root: root, targetFields: map[*shape][]targetField{}, zeros: map[*shape]zeroValue{}}
+	for m, s := range r.done {
+		if s.kind == kStruct {
+			parts := make([]targetField, len(m.to.fields))
+			for i, f := range m.to.fields {
+				parts[i].source = slices.IndexFunc(s.fields, func(g field) bool { return g.name == f.name })
+			}
+			c.targetFields[s] = parts
+		}
+	}
+	return c
+}
+
+// converter is like fieldConverter, but supplies zero for nil pointers and missing fields.
+func (r *resolver) converter(from string, root *shape) (*Converter, error) {
+	c := r.fieldConverter(from, root)
 	size := 0
 	for m, s := range r.done {
 		if s.kind == kOrZero {
 			size += m.to.min
 		}
-		if s.kind == kStruct {
-			parts := make([]targetField, len(m.to.fields))
-			for i, f := range m.to.fields {
-				parts[i].source = slices.IndexFunc(s.fields, func(g field) bool { return g.name == f.name })
-				if parts[i].source < 0 {
-					size += f.shape.min
-				}
+		for i, p := range c.targetFields[s] {
+			if p.source < 0 {
+				size += m.to.fields[i].shape.min
 			}
-			c.targetFields[s] = parts
 		}
 	}
 	if size > maxZeroBytes {

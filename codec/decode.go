@@ -1,7 +1,6 @@
 package codec
 
 import (
-	"encoding"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,6 +22,7 @@ var (
 	errUTF8         = errors.New("string is not UTF-8")
 	errDepth        = fmt.Errorf("nested deeper than %d", MaxDepth)
 	errTooManyEmpty = fmt.Errorf("more than %d zero-size elements", maxEmptyElems)
+	errNil          = errors.New("the pointer is nil")
 	errNaN          = errors.New("NaN is not a valid map key")
 	errTruncated    = errors.New("unexpected end of input")
 	errTrailing     = errors.New("trailing bytes")
@@ -56,7 +56,7 @@ type reader struct {
 
 // decode decodes src into the value at p.
 func (prog *program) decode(src []byte, p unsafe.Pointer) error {
-	return prog.read(&reader{buf: src, anyOrder: prog.anyOrder}, p)
+	return prog.read(&reader{buf: src, anyOrder: prog.cfg.anyOrder}, p)
 }
 
 // read decodes the whole input of r into the value at p.
@@ -230,7 +230,7 @@ func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {
 		if err != nil {
 			return err
 		}
-		return unmarshalWithMethod(raw, reflect.NewAt(s.shape.typ, p).Interface())
+		return s.shape.decodeError(s.shape.opaque.decode(raw, reflect.NewAt(s.shape.typ, p).Interface()))
 	case kProto:
 		raw, err := r.readPrefixed()
 		if err != nil {
@@ -261,14 +261,6 @@ func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {
 	default:
 		return fmt.Errorf("kind %d has no decoder", s.kind)
 	}
-}
-
-// unmarshalWithMethod calls the UnmarshalBinary method of v, which must be a pointer.
-func unmarshalWithMethod(src []byte, v any) error {
-	if err := v.(encoding.BinaryUnmarshaler).UnmarshalBinary(src); err != nil {
-		return err
-	}
-	return checkCanonical(v, src)
 }
 
 func (r *reader) readOption(s *shape, p unsafe.Pointer, depth int) error {
@@ -456,6 +448,11 @@ func (r *reader) finish(err error) error {
 
 // readBlob reads the bytes of a length-prefixed value of shape s, and validates them if the value is a string.
 func (r *reader) readBlob(s *shape) ([]byte, error) {
+	if s.bare {
+		raw := r.rest()
+		r.pos = len(r.buf)
+		return raw, nil
+	}
 	raw, err := r.readPrefixed()
 	if err == nil && s.kind == kString && !utf8.Valid(raw) {
 		err = errUTF8

@@ -34,7 +34,7 @@ func fingerprint(description string) (sum [32]byte) {
 //	map[K]V
 //	{a X, b Y}     struct
 //	<0 X, 1 Y>     union, with tags
-//	binary(name)   output of the type's binary methods
+//	binary(name)   output of the type's binary methods; the name ends in " as codec" for a registered codec
 //	proto(name)    protobuf message
 //	#n             reference to the n-th composite of the description, counted from 0 in the order of opening:
 //	               an earlier struct or union, or any composite that encloses the reference

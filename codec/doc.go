@@ -33,10 +33,11 @@
 //	netip.Addr                      varint length, 0, 4 or 16 bytes, zone     Vec<u8>
 //	netip.AddrPort, netip.Prefix    as Addr, then port (2 bytes) or bits (1)  Vec<u8>
 //	type with binary methods        varint length, output of the methods      Vec<u8>
+//	type passed to [Register]       varint length, output of its codec        Vec<u8>
 //	protobuf message                varint length, the message                Vec<u8>
 //
 // A varint stores seven bits in each byte, least significant first. The top bit is set if another byte follows. Zigzag
-// encoding maps 0, -1, 1, -2 to 0, 1, 2, 3. The types in the last five rows have no length prefix if they are the
+// encoding maps 0, -1, 1, -2 to 0, 1, 2, 3. The types in the last six rows have no length prefix if they are the
 // top-level value.
 //
 // All fields of a struct must be exported. The tag `mosaik:"-"` excludes a field, which then decodes as zero. The tag
@@ -45,8 +46,8 @@
 //
 // [For] rejects types whose values would not survive a round trip: channels, functions, complex numbers, uintptr,
 // interfaces without [WithUnion], and structs with unexported fields. It ignores binary methods that are promoted from
-// an embedded field, because they would lose the other fields. Types may be recursive through pointers, slices and
-// maps.
+// an embedded field, because they would lose the other fields, and Append rejects a value whose binary methods lose an
+// exported field. [Register] gives a codec to such types. Types may be recursive through pointers, slices and maps.
 //
 // # Canonical encoding
 //
@@ -59,7 +60,7 @@
 //   - In map keys, NaN is rejected and -0 is encoded as +0. Pointers, interfaces, times and URLs cannot be map keys.
 //
 // If Decode accepts an input, Append encodes the result to the same bytes. The only exceptions are types with binary
-// methods and protobuf messages, which may accept several encodings of a value.
+// methods or a registered codec, and protobuf messages, which may accept several encodings of a value.
 //
 // # Untrusted input
 //

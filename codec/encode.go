@@ -1,12 +1,10 @@
 package codec
 
 import (
-	"encoding"
 	"encoding/binary"
 	"fmt"
 	"math"
 	"math/big"
-	"net/url"
 	"reflect"
 	"slices"
 	"time"
@@ -100,10 +98,8 @@ func appendComposite(dst []byte, s *step, p unsafe.Pointer, depth int) ([]byte, 
 		return appendBigRat(dst, (*big.Rat)(p))
 	case kArray:
 		return appendElems(dst, s.shape.elem, p, s.shape.len, depth)
-	case kBinary:
-		return appendPrefixed(dst, s.shape.typ, p)
-	case kProto:
-		return appendProto(dst, s.shape.typ, p)
+	case kBinary, kProto:
+		return appendPrefixed(dst, s.shape, p)
 	}
 	if depth == 0 {
 		return dst, errDepth
@@ -175,42 +171,20 @@ func appendTime(dst []byte, t time.Time) []byte {
 	return appendUvarint(appendUvarint(dst, zigzag(t.Unix())), uint64(t.Nanosecond()))
 }
 
-// appendPrefixed encodes a value with its binary methods and adds a length prefix.
-func appendPrefixed(dst []byte, t reflect.Type, p unsafe.Pointer) ([]byte, error) {
-	start := len(dst)
-	out, err := appendWithMethod(dst, reflect.NewAt(t, p).Interface())
+// appendPrefixed encodes a kBinary or a kProto with a length prefix.
+func appendPrefixed(dst []byte, s *shape, p unsafe.Pointer) (out []byte, err error) {
+	if v := reflect.NewAt(s.typ, p).Interface(); s.kind == kProto {
+		out, err = marshalProto.MarshalAppend(dst, v.(proto.Message))
+	} else {
+		out, err = s.opaque.append(dst, v)
+	}
+	if err == nil && s.strict {
+		err = s.checkStrict(out[len(dst):])
+	}
 	if err != nil {
 		return dst, err
 	}
-	return insertLength(out, start), nil
-}
-
-// appendWithMethod encodes v, which must be a pointer, with its AppendBinary or MarshalBinary method.
-func appendWithMethod(dst []byte, v any) ([]byte, error) {
-	if u, ok := v.(*url.URL); ok {
-		if err := checkURL(u); err != nil {
-			return dst, err
-		}
-	}
-	a, ok := v.(encoding.BinaryAppender)
-	if !ok {
-		raw, err := v.(encoding.BinaryMarshaler).MarshalBinary()
-		return append(dst, raw...), err
-	}
-	out, err := a.AppendBinary(dst)
-	if err == nil && len(out) < len(dst) {
-		return dst, fmt.Errorf("AppendBinary of %T truncated the buffer", v)
-	}
-	return out, err
-}
-
-func appendProto(dst []byte, t reflect.Type, p unsafe.Pointer) ([]byte, error) {
-	start := len(dst)
-	out, err := marshalProto.MarshalAppend(dst, reflect.NewAt(t, p).Interface().(proto.Message))
-	if err != nil {
-		return dst, err
-	}
-	return insertLength(out, start), nil
+	return insertLength(out, len(dst)), nil
 }
 
 // insertLength inserts the length of buf[start:] at start, as a varint.

@@ -23,7 +23,7 @@ func untyped(p *program, o *external, err error) (*Untyped, error) {
 	case err != nil:
 		return nil, err
 	case o != nil:
-		return &Untyped{o.append, o.decode, o.description}, nil
+		return &Untyped{o.appendValue, o.decodeValue, o.leaf.description}, nil
 	}
 	return &Untyped{
 		func(dst []byte, v any) ([]byte, error) { return p.append(dst, reflect.ValueOf(v).UnsafePointer()) },

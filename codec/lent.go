@@ -6,7 +6,7 @@ import "unsafe"
 // must not be modified. Strings are copied. Package streams calls DecodeLent for consumers that reuse the memory of
 // items, and for items whose memory it hands over to the program.
 func (pc *postcard[T]) DecodeLent(src []byte, v *T) error {
-	return (*program)(pc).read(&reader{buf: src, anyOrder: pc.anyOrder, alias: true}, unsafe.Pointer(v))
+	return (*program)(pc).read(&reader{buf: src, anyOrder: pc.cfg.anyOrder, alias: true}, unsafe.Pointer(v))
 }
 
 // DecodeLent is like Decode, but the value aliases src.

@@ -134,7 +134,7 @@ func TestUnencodableValues(t *testing.T) {
 type lossyKey struct{ N int }
 
 func (lossyKey) AppendBinary(b []byte) ([]byte, error) { return append(b, 1), nil }
-func (*lossyKey) UnmarshalBinary([]byte) error         { return nil }
+func (k *lossyKey) UnmarshalBinary([]byte) error       { k.N = 1; return nil }
 
 type failing struct{}
 

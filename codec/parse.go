@@ -26,7 +26,9 @@ func parse(text string) (*shape, error) {
 	}
 	p := parser{rest: text}
 	root, err := p.shape()
-	if err == nil && p.rest != "" {
+	if err == nil && p.accept(strictMark) {
+		err = parseStrict(root, p.rest)
+	} else if err == nil && p.rest != "" {
 		err = errors.New("trailing characters")
 	}
 	if err == nil {

@@ -11,7 +11,7 @@ type program struct {
 	typ         reflect.Type
 	root        *shape
 	steps       []step
-	anyOrder    bool
+	cfg         config
 	description string
 	fingerprint [32]byte
 	// resolved caches the programs that decode other versions of the type.
@@ -44,17 +44,30 @@ func compile(t reflect.Type, cfg config) (*program, error) {
 	if err := link(b.done); err != nil {
 		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 	}
-	p := &program{typ: t, root: root, steps: root.steps, anyOrder: cfg.anyOrder}
-	p.description = describe(root)
-	p.fingerprint = fingerprint(p.description)
+	p := &program{typ: t, root: root, steps: root.steps, cfg: cfg}
+	p.describe(false)
 	return p, nil
 }
 
-// link builds the steps of all shapes, whose minimum sizes must be known. It fails if a shape exceeds maxInflation.
-func link[K comparable](all map[K]*shape) error {
+// describe sets the description and the fingerprint. bare is true if the root has no length prefix.
+func (prog *program) describe(bare bool) {
+	prog.description = describe(prog.root)
+	if prog.cfg.strict {
+		prog.description += makeStrict(prog.root, bare)
+	}
+	prog.fingerprint = fingerprint(prog.description)
+}
+
+// buildSteps builds the steps of all shapes, whose minimum sizes must be known.
+func buildSteps[K comparable](all map[K]*shape) {
 	for _, s := range all {
 		s.steps = s.flatten(0, "", nil)
 	}
+}
+
+// link is like buildSteps, but fails if a shape exceeds maxInflation.
+func link[K comparable](all map[K]*shape) error {
+	buildSteps(all)
 	for _, s := range all {
 		if part := s.inflatedChild(); part != nil {
 			return fmt.Errorf("%v in %v takes %d bytes of memory and can be encoded in %d; the maximum ratio is %d",

@@ -19,7 +19,7 @@ var (
 // the same codec for such types.
 //
 // The fingerprint covers only the full name of the message. It therefore distinguishes message types, but lets fields
-// evolve according to the protobuf rules.
+// evolve according to the protobuf rules. [Strict] also describes the fields.
 //
 // Protobuf guarantees a deterministic encoding only among programs that are built with the same version of the protobuf
 // module, so do not compare bytes from different programs. Decode accepts messages that are nested at most [MaxDepth]
@@ -33,7 +33,7 @@ func Proto[M proto.Message]() (Codec[M], error) {
 	case !ok:
 		return nil, fmt.Errorf("%w %v: not a pointer to a generated protobuf message", ErrType, t)
 	}
-	return (*externalCodec[M])(protoFormat(name)), nil
+	return (*externalCodec[M])(protoFormat(t, name, config{})), nil
 }
 
 var (
@@ -59,22 +59,18 @@ func messageName(t reflect.Type) (name string, ok bool, err error) {
 
 var errNoDescriptor = errors.New("a protobuf message without generated code")
 
-// protoFormat returns the format for the messages with the given full name.
-func protoFormat(name string) *external {
-	return &external{name: "proto/1", description: "proto(" + name + ")", append: appendMessage, decode: decodeMessage}
+// protoFormat returns the format for the pointer type t, whose messages have the given full name.
+func protoFormat(t reflect.Type, name string, cfg config) *external {
+	return &external{"proto/1", leafProgram(&shape{kind: kProto, typ: t.Elem(), name: name}, cfg), appendMessage, decodeMessage}
 }
 
 // appendMessage appends the encoding of a message. v points to the message pointer.
 func appendMessage(dst []byte, v any) ([]byte, error) {
 	m := reflect.ValueOf(v).Elem().Interface().(proto.Message)
 	if !m.ProtoReflect().IsValid() {
-		return dst, fmt.Errorf("%w: nil %T", ErrValue, m)
+		return dst, errNil
 	}
-	out, err := marshalProto.MarshalAppend(dst, m)
-	if err != nil {
-		return dst, fmt.Errorf("%w: %T: %w", ErrValue, m, err)
-	}
-	return out, nil
+	return marshalProto.MarshalAppend(dst, m)
 }
 
 // decodeMessage decodes a new message and stores it in the message pointer that v points to.
@@ -82,7 +78,7 @@ func decodeMessage(src []byte, v any) error {
 	at := reflect.ValueOf(v).Elem()
 	m := at.Interface().(proto.Message).ProtoReflect().New().Interface()
 	if err := unmarshalProto.Unmarshal(src, m); err != nil {
-		return fmt.Errorf("%w: %T: %w", ErrMalformed, m, err)
+		return err
 	}
 	at.Set(reflect.ValueOf(m))
 	return nil

@@ -208,7 +208,7 @@ func roundTripProperty(t *rapid.T) {
 		t.Fatalf("%v: %+v decoded as %+v, %v", p.typ, v.Elem(), back.Elem(), err)
 	}
 	lent := reflect.New(p.typ)
-	if err := p.read(&reader{buf: raw, anyOrder: p.anyOrder, alias: true}, lent.UnsafePointer()); err != nil || !equivalent(lent.Elem(), v.Elem()) {
+	if err := p.read(&reader{buf: raw, anyOrder: p.cfg.anyOrder, alias: true}, lent.UnsafePointer()); err != nil || !equivalent(lent.Elem(), v.Elem()) {
 		t.Fatalf("%v: with aliasing, %+v decoded as %+v, %v", p.typ, v.Elem(), lent.Elem(), err)
 	}
 	if again, err := p.append([]byte("x"), back.UnsafePointer()); err != nil || !bytes.Equal(again[1:], raw) {

@@ -99,24 +99,38 @@ func (prog *program) resolve(description string) (*program, error) {
 	if i := slices.IndexFunc(*all, func(r resolvedEntry) bool { return r.description == description }); i >= 0 {
 		return (*all)[i].program, nil
 	}
-	w, err := parse(description)
+	root, x, err := resolveShapes(description, prog.root)
 	if err != nil {
+		return nil, err
+	}
+	if err := link(x.done); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
-	x := resolver{done: map[match]*shape{}}
-	root, err := x.build(match{w, prog.root, false}, "")
-	if err == nil {
-		err = link(x.done)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
-	}
-	p := &program{typ: prog.typ, steps: root.flatten(0, "", nil), anyOrder: prog.anyOrder}
+	p := &program{typ: prog.typ, steps: root.flatten(0, "", nil), cfg: prog.cfg}
 	if len(*all) == maxResolved {
 		*all = slices.Delete(*all, 0, 1)
 	}
 	*all = append(*all, resolvedEntry{description, p})
 	return p, nil
+}
+
+// resolveShapes returns the shape that reads values of the type with the description writer as the type to.
+func resolveShapes(writer string, to *shape) (*shape, *resolver, error) {
+	from, err := parse(writer)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
+	}
+	return resolvePair(from, to)
+}
+
+// resolvePair returns the shape that reads values of the type from as the type to.
+func resolvePair(from, to *shape) (*shape, *resolver, error) {
+	x := &resolver{done: map[match]*shape{}}
+	root, err := x.build(match{from, to, false}, "")
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
+	}
+	return root, x, nil
 }
 
 // match is a pair of shapes: values are written as from and read as to.
@@ -138,10 +152,13 @@ type resolver struct {
 	loss error
 	// unread holds the paths of the fields that the reader's type lacks.
 	unread []string
+	// mayLose is set if the writer does not describe its protobuf fields, so only a value shows whether the reader lacks one.
+	mayLose bool
 }
 
 func (r *resolver) build(m match, path string) (*shape, error) {
-	if m.sameLeaf() {
+	sameLeaf := m.sameLeaf()
+	if sameLeaf && !m.from.strict && !m.to.strict {
 		return m.to, nil
 	}
 	if s, ok := r.done[m]; ok {
@@ -149,6 +166,9 @@ func (r *resolver) build(m match, path string) (*shape, error) {
 	}
 	if len(r.done) == maxMatches {
 		return nil, fmt.Errorf("resolving the types needs more than %d pairs of subtypes", maxMatches)
+	}
+	if sameLeaf {
+		return r.strictLeaf(m, path), nil
 	}
 	s := &shape{kind: m.to.kind, typ: m.to.typ, len: m.to.len, min: m.from.min}
 	r.done[m] = s
@@ -268,7 +288,7 @@ func (r *resolver) fillUnion(s *shape, m match, path string) error {
 		}
 		s.cases = append(s.cases, branch{readerCase.member, payload})
 	}
-	if !common {
+	if !common && len(m.from.cases) > 0 && len(m.to.cases) > 0 { // a saved state describes only the members that it has
 		return m.disjointError(path, "member")
 	}
 	return nil
@@ -282,7 +302,11 @@ func (r *resolver) recordLoss(path, format string, args ...any) {
 }
 
 func (m match) mismatchError(path string) error {
-	return fmt.Errorf("%s is written as %s and read as %s", subject(path), m.from.goSyntax(), m.to.goSyntax())
+	err := fmt.Errorf("%s is written as %s and read as %s", subject(path), m.from.goSyntax(), m.to.goSyntax())
+	if o := m.to.opaque; o != nil && o.registered != nil {
+		return &codecMismatchError{err, o.typ}
+	}
+	return err
 }
 
 func (m match) disjointError(path, part string) error {

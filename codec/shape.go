@@ -71,6 +71,16 @@ type shape struct {
 	name string
 	// to is the kind of the destination variable of a kCast.
 	to kind
+	// opaque encodes a kBinary that has a Go type.
+	opaque *opaque
+
+	// strict is true for an opaque part that is written by a codec from Strict.
+	strict bool
+	// bare is true for the root of a strict type that has no length prefix.
+	bare bool
+	// message holds the fields that a kProto may have. It is nil if they are unknown, or need no check. written holds the
+	// writer's fields in a shape that a resolver builds, and may be nil too.
+	message, written *message
 
 	// min is the minimum encoded size in bytes. It is zero only if every value has an empty encoding.
 	min int
@@ -125,6 +135,10 @@ func (b *shapeBuilder) build(t reflect.Type, key bool, path string) (*shape, err
 
 func (b *shapeBuilder) fill(s *shape, key bool, path string) error {
 	t := s.typ
+	if r := b.cfg.registrationOf(t); r != nil {
+		opaqueShape(s, r)
+		return nil
+	}
 	switch name, ok, err := messageName(reflect.PointerTo(t)); {
 	case err != nil:
 		return pathError(path, "%w", err)
@@ -138,7 +152,7 @@ func (b *shapeBuilder) fill(s *shape, key bool, path string) error {
 	case key && t == urlType:
 		return invalidKeyError(path, t)
 	case hasMethods:
-		s.kind, s.name = kBinary, t.String()
+		opaqueShape(s, nil)
 		return nil
 	}
 	if k, ok := standardKind(t); ok {
@@ -196,7 +210,7 @@ func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 			return pathError(at, "%w", err)
 		case !skip && !f.IsExported():
 			return pathError(at, "is not exported; export it, exclude it with the tag `mosaik:\"-\"`, "+
-				"or give %v the methods AppendBinary and UnmarshalBinary", s.typ)
+				"give %v the methods AppendBinary and UnmarshalBinary, or %s", s.typ, registerAdvice(s.typ))
 		}
 		if skip {
 			if key && f.Name != "_" {
@@ -210,7 +224,7 @@ func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 		names[name] = f.Name
 		inner, err := b.build(f.Type, key, at)
 		if err != nil {
-			return err
+			return withRegisterAdvice(err, s.typ)
 		}
 		s.fields = append(s.fields, field{name, f.Offset, inner})
 	}

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/big"
-	"reflect"
-
-	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // skipFields skips fields that the reader does not have.
@@ -42,6 +39,9 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		return r.skipFixed(s.min)
 	case kString, kBytes, kBinary, kProto:
 		raw, err := r.readBlob(s)
+		if err == nil && s.message != nil {
+			err = s.message.check(raw, s.written, MaxDepth)
+		}
 		return len(raw) == 0 || s.isBinaryZero(raw), err
 	case kTime:
 		t, err := r.readTime()
@@ -114,19 +114,6 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 	default:
 		return false, fmt.Errorf("kind %d cannot be skipped", s.kind)
 	}
-}
-
-// isBinaryZero reports whether raw is the output of the binary methods for the zero value of s. It returns false if s has no Go
-// type. Replicas compare only descriptions, so they never depend on a program's methods.
-func (s *shape) isBinaryZero(raw []byte) (isZero bool) {
-	if s.kind != kBinary || s.typ == nil {
-		return false
-	}
-	panicked := panics.Catch(func() { // the methods of some types do not support the zero value
-		zero, err := appendWithMethod(nil, reflect.New(s.typ).Interface())
-		isZero = err == nil && bytes.Equal(raw, zero)
-	})
-	return panicked == nil && isZero
 }
 
 func (r *reader) skipFixed(n int) (zero bool, err error) {
