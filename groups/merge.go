@@ -98,7 +98,7 @@ func newResolver[C any](chosen any, c codec.Codec[C], log *slog.Logger) (resolve
 	if !ok {
 		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
-	header := newPayloadWriter("", schemaOf(c, id.ID{}), nil).header
+	header := portableHeader(c)
 	return guardResolver(log, func(items []core.Item) (out []core.Resolved) {
 		d := Divergence[C]{First: 1}
 		d.fill(c, items)
@@ -175,7 +175,7 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	var out []Divergence[C]
 	for _, n := range g.host.Divergences() {
 		d := Divergence[C]{From: host.HistoryName(n.From), Into: host.HistoryName(n.Into), First: 1}
-		d.fill(g.codec, n.Items)
+		d.fill(g.adapter.payloads.codec, n.Items)
 		d.Snapshot = g.divergedState(n)
 		out = append(out, d)
 	}

@@ -36,6 +36,15 @@ func encodeCommands[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, erro
 	return dst, nil
 }
 
+// portableHeader returns the header of a payload that c has encoded, for use in any history. The header is not that of submittingCodec,
+// which only the members of a history with such an active type are known to read.
+func portableHeader[C any](c codec.Codec[C]) []byte {
+	if description := describe(c); description != "" {
+		return wire.Types("").Head(description)
+	}
+	return nil
+}
+
 var errPayload = errors.New("malformed command payload")
 
 // eachCommand calls do for each encoded command. commands is a payload without its header.
@@ -62,7 +71,7 @@ func eachCommand(commands []byte, count int, do func(raw []byte) error) error {
 
 // lossCheckOf returns the comparison of a writer's type with the active type, or nil if that type can represent every command.
 func lossCheckOf(c *codec.Comparison, err error) (*codec.Comparison, error) {
-	if err != nil || c.Loss() == nil {
+	if err != nil || !c.NeedsCheck() {
 		return nil, err
 	}
 	return c, nil
@@ -208,14 +217,15 @@ func (r *payloadReader[C]) newReader(header []byte) *commandReader[C] {
 		return w
 	}
 	var err error
-	if w.decoder, err = codec.Resolve(r.codec, written); err != nil {
+	if w.decoder, err = codec.Resolve(codec.Former(r.codec, written), written); err != nil {
 		// skipping them would make replicas diverge
 		panic(fmt.Errorf("this program cannot read commands that the group applies: %w", err))
 	}
 	return w
 }
 
-// read decodes one command. If it returns an error, every member skips the command.
+// read decodes one command. If it returns an error, every member skips the command. It panics, which fails this member, if others may
+// be able to decode the command.
 func (r *commandReader[C]) read(raw []byte, cmd *C) error {
 	if r.err != nil {
 		return r.err

@@ -25,10 +25,38 @@ type schema struct {
 
 	guard        uint8 // format in the guard of a stored schema, or zero; see core.Formats
 	latestFormat uint8 // highest format that this program supports; not stored
+
+	// former returns the codec name and the type with which this program reads stored commands of a type; see [codec.Former].
+	// It is nil in a decoded schema.
+	former func(stored string) (codec, description string)
 }
 
+// schemaOf returns the schema of a program with the codec c. Its description is that of submittingCodec, but its fingerprint is that
+// of c, which identifies the encoding.
 func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
-	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(c), signature: signature}
+	submitting := submittingCodec(c)
+	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(submitting), signature: signature,
+		former: func(stored string) (string, string) {
+			former := codec.Former(submitting, stored)
+			return former.Name(), describe(former)
+		}}
+}
+
+// submittingCodec returns the codec with which a member encodes its calls. The commands of a type with such a description either
+// mean the same on all members, or stop a member that cannot read them.
+func submittingCodec[C any](c codec.Codec[C]) codec.Codec[C] {
+	if strict := codec.Strict(c); describe(strict) != "" {
+		return strict
+	}
+	return c
+}
+
+// reading returns s as it applies to stored commands of the given type.
+func (s schema) reading(stored string) schema {
+	if s.former != nil && stored != "" {
+		s.codec, s.description = s.former(stored)
+	}
+	return s
 }
 
 // describe returns the type description that members exchange, or "" if it is too large. A type without a description
@@ -43,6 +71,7 @@ func describe[C any](c codec.Codec[C]) string {
 // coverageCache caches the results of covers, which the engine calls repeatedly with the same types. It is safe for
 // concurrent use.
 type coverageCache struct {
+	own   schema
 	mu    sync.Mutex
 	known map[[2]string]error // keyed by reader and writer; guarded by mu
 }
@@ -59,6 +88,9 @@ func (c *coverageCache) covers(reader, writer string) error {
 	defer c.mu.Unlock()
 	err, ok := c.known[pair]
 	if !ok {
+		if reader == c.own.description {
+			reader = c.own.reading(writer).description
+		}
 		err = covers(reader, writer)
 		if c.known == nil || len(c.known) == maxCachedComparisons {
 			c.known = make(map[[2]string]error)
@@ -142,7 +174,7 @@ func (s schema) String() string {
 func (s schema) canRead(other schema) bool {
 	switch {
 	case !other.untyped:
-		return s.checkCompatible(other.commands()) == nil
+		return s.reading(other.description).checkCompatible(other.commands()) == nil
 	case s.codec != other.codec:
 		return false
 	case s.fingerprint == other.fingerprint:
@@ -208,7 +240,7 @@ func (s schema) checkStored(stored []byte) ([]byte, error) {
 // type instead of this program's type, so that any program that supports the active type can open the log.
 func (s schema) encodeWithType(description string) []byte {
 	if description != s.description {
-		s.description, s.fingerprint = description, id.ID{}
+		s.codec, s.description, s.fingerprint = s.reading(description).codec, description, id.ID{}
 	}
 	return s.encode()
 }

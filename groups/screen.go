@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
@@ -19,7 +18,7 @@ func (a *adapter[C, Q, R]) Effects() grouphistory.EffectRecorder {
 // NewScreen implements core.Auditor.
 func (a *adapter[C, Q, R]) NewScreen(afterRecovery bool) core.Screen {
 	m, c := a.merger.Load(), a.payloads.codec
-	return &callScreen[C]{(*m).NewScreen(afterRecovery), payloadReader[C]{codec: c}, newPayloadWriter("", schemaOf(c, id.ID{}), nil).header}
+	return &callScreen[C]{(*m).NewScreen(afterRecovery), payloadReader[C]{codec: c}, portableHeader(c)}
 }
 
 // callScreen adapts the screen of a state machine to the engine, which handles only encoded calls.

@@ -158,7 +158,7 @@ func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*t
 		}
 		if call.Count == 0 {
 			types = wire.Types(call.Payload)
-			if err := covers(own.description, types.Last()); err != nil {
+			if err := covers(own.reading(types.Last()).description, types.Last()); err != nil {
 				return nil, err
 			}
 			continue

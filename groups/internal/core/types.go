@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // The command type may change between versions of a program, and members may run different versions at the same time.
@@ -130,7 +131,7 @@ func (pm *policyManager) onTypesCommitted(before wire.Types) error {
 	if before == "" && pm.untyped {
 		pm.typedAt = pm.delivered + 1
 		// The untyped commands count as commands of the first type, but this member has already decoded them with its own type.
-		if now.Last() != pm.cfg.Type && pm.cfg.Type != "" {
+		if wirefmt.PlainType(now.Last()) != wirefmt.PlainType(pm.cfg.Type) && pm.cfg.Type != "" {
 			return errUntyped
 		}
 	}
