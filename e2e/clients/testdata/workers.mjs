@@ -5,7 +5,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
 import { equal } from "./support.mjs";
 
-const [group, stop] = [connect().log("items").workers("w", { orderBy: "Key" }), new AbortController()];
+const group = connect().log("items").workers("w", { orderBy: "Key", skipTrimmed: true });
+const stop = new AbortController();
 const [attempts, finished] = [[], []];
 let lost = 0;
 console.warn = console.error = (text) => (lost += Number(/(\d+) lost, and the oldest/.exec(text)?.[1] ?? 0));

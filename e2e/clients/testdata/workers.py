@@ -29,7 +29,7 @@ async def handle(job: mosaik.AsyncJob) -> None:
 
 async def main() -> None:
     logging.getLogger("mosaik").addHandler(Losses())
-    group, stop = mosaik.connect_async().log("items").workers("w", order_by="Key"), asyncio.Event()
+    group, stop = mosaik.connect_async().log("items").workers("w", order_by="Key", skip_trimmed=True), asyncio.Event()
     await group.set_policy(mosaik.JobPolicy(backoff=0.001))
     pool = asyncio.create_task(group.run_pool(handle, workers=50, lease=3600, stop=stop))
     while (await group.info())["lag"] and not pool.done():
