@@ -82,9 +82,9 @@ func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id
 }
 
 // backupHeaderFunc returns the function with which package host describes a state for a backup of several groups.
-func backupHeaderFunc(network id.ID, own schema) func(*host.Group, uint64) *format.Header {
+func backupHeaderFunc(network id.ID, own *schema) func(*host.Group, uint64) *format.Header {
 	return func(g *host.Group, index uint64) *format.Header {
-		return backupHeader(g, network, own, Index(index), id.Random())
+		return backupHeader(g, network, *own, Index(index), id.Random())
 	}
 }
 

@@ -26,9 +26,20 @@ type schema struct {
 	guard        uint8 // format in the guard of a stored schema, or zero; see core.Formats
 	latestFormat uint8 // highest format that this program supports; not stored
 
-	// former returns the codec name and the type with which this program reads stored commands of a type; see [codec.Former].
-	// It is nil in a decoded schema.
-	former func(stored string) (codec, description string)
+	program formerReader // nil in a decoded schema
+}
+
+// formerReader is the codec of a program, without its type parameter.
+type formerReader interface {
+	// former returns the codec name and the type with which the program reads stored commands of a type; see [codec.Former].
+	former(stored string) (codec, description string)
+}
+
+type formerReaderOf[C any] struct{ codec codec.Codec[C] }
+
+func (r *formerReaderOf[C]) former(stored string) (string, string) {
+	c := codec.Former(r.codec, stored)
+	return c.Name(), describe(c)
 }
 
 // schemaOf returns the schema of a program with the codec c. Its description is that of submittingCodec, but its fingerprint is that
@@ -36,10 +47,7 @@ type schema struct {
 func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
 	submitting := submittingCodec(c)
 	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(submitting), signature: signature,
-		former: func(stored string) (string, string) {
-			former := codec.Former(submitting, stored)
-			return former.Name(), describe(former)
-		}}
+		program: &formerReaderOf[C]{submitting}}
 }
 
 // submittingCodec returns the codec with which a member encodes its calls. The commands of a type with such a description either
@@ -53,8 +61,8 @@ func submittingCodec[C any](c codec.Codec[C]) codec.Codec[C] {
 
 // reading returns s as it applies to stored commands of the given type.
 func (s schema) reading(stored string) schema {
-	if s.former != nil && stored != "" {
-		s.codec, s.description = s.former(stored)
+	if s.program != nil && stored != "" {
+		s.codec, s.description = s.program.former(stored)
 	}
 	return s
 }
@@ -71,7 +79,7 @@ func describe[C any](c codec.Codec[C]) string {
 // coverageCache caches the results of covers, which the engine calls repeatedly with the same types. It is safe for
 // concurrent use.
 type coverageCache struct {
-	own   schema
+	own   *schema
 	mu    sync.Mutex
 	known map[[2]string]error // keyed by reader and writer; guarded by mu
 }
@@ -174,7 +182,8 @@ func (s schema) String() string {
 func (s schema) canRead(other schema) bool {
 	switch {
 	case !other.untyped:
-		return s.reading(other.description).checkCompatible(other.commands()) == nil
+		own := s.reading(other.description)
+		return own.checkCompatible(other.commands()) == nil
 	case s.codec != other.codec:
 		return false
 	case s.fingerprint == other.fingerprint:
@@ -189,7 +198,7 @@ func (s schema) commands() bond.Commands {
 }
 
 // checkCompatible returns an error if another member's commands cannot share a log with this program's commands.
-func (s schema) checkCompatible(theirs bond.Commands) error {
+func (s *schema) checkCompatible(theirs bond.Commands) error {
 	switch {
 	case s.codec != theirs.Codec:
 		return fmt.Errorf("commands are encoded as %q here and as %q there", s.codec, theirs.Codec)
@@ -216,7 +225,7 @@ func trimCodecError(err error) string {
 
 // checkStored checks s against the schema stored in a log, and returns the schema to store from then on. stored is
 // empty if the log is new, or was written by a release that did not record the schema.
-func (s schema) checkStored(stored []byte) ([]byte, error) {
+func (s *schema) checkStored(stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return s.encode(), nil
 	}
@@ -238,9 +247,10 @@ func (s schema) checkStored(stored []byte) ([]byte, error) {
 
 // encodeWithType returns the schema to store while description is the active command type. The store records the active
 // type instead of this program's type, so that any program that supports the active type can open the log.
-func (s schema) encodeWithType(description string) []byte {
+func (s *schema) encodeWithType(description string) []byte {
+	stored := s.reading(description)
 	if description != s.description {
-		s.codec, s.description, s.fingerprint = s.reading(description).codec, description, id.ID{}
+		stored.description, stored.fingerprint = description, id.ID{}
 	}
-	return s.encode()
+	return stored.encode()
 }

@@ -19,6 +19,7 @@ func TestStoredSchemaRoundTrip(t *testing.T) {
 		{codec: "own/1", fingerprint: id.Of("own")},
 		{},
 	} {
+		s.program = nil // not stored
 		stored, err := s.checkStored(nil)
 		if err != nil {
 			t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
@@ -20,9 +22,20 @@ var role = flag.String("role", "", "part in the load: server, handler or caller"
 
 type sum struct{ n int }
 
-func (*sum) Signature() id.ID                         { return id.Of("sum") }
-func (s *sum) Apply(_ groups.ApplyContext, n int) int { s.n += n; return s.n }
-func (s *sum) Query(struct{}) int                     { return s.n }
+// addition has the kinds of fields that the releases describe differently.
+type addition struct {
+	Amount amount
+	At     *timestamppb.Timestamp
+}
+
+type amount byte
+
+func (a amount) MarshalBinary() ([]byte, error)     { return []byte{byte(a)}, nil }
+func (a *amount) UnmarshalBinary(data []byte) error { *a = amount(data[0]); return nil }
+
+func (*sum) Signature() id.ID                              { return id.Of("sum") }
+func (s *sum) Apply(_ groups.ApplyContext, a addition) int { s.n += int(a.Amount); return s.n }
+func (s *sum) Query(struct{}) int                          { return s.n }
 
 type item struct {
 	Producer string
@@ -136,7 +149,10 @@ func (l *load) openServer(countsDef collections.MapDef[string, int], eventsDef c
 		}
 		return nil
 	})
-	l.calls["group"] = func(ctx context.Context) error { _, err := group.Execute(ctx, 1); return err }
+	l.calls["group"] = func(ctx context.Context) error {
+		_, err := group.Execute(ctx, addition{1, timestamppb.Now()})
+		return err
+	}
 	l.totals = func(ctx context.Context) (map[string]int, error) {
 		total, err := group.Query(ctx, struct{}{}, groups.Strong)
 		err = errors.Join(err, counts.Strong(ctx), events.Strong(ctx))
