@@ -72,20 +72,25 @@ func (o *opaque) decodeNew(src []byte) (v reflect.Value, err error) {
 
 // encodeZeros returns the encoding of the zero value, and its encoding after it has been decoded. They differ if the decoder
 // allocates a part that was nil. The result is empty if the type's code does not support the zero value.
-func (o *opaque) encodeZeros() (zeros [][]byte) {
-	_ = panics.Catch(func() { // the result holds what was encoded until then
-		zero, err := o.append(nil, reflect.New(o.typ).Interface())
-		if err != nil {
-			return
+func (o *opaque) encodeZeros() [][]byte {
+	zero, err := o.encodeGuarded(reflect.New(o.typ))
+	if err != nil {
+		return nil
+	}
+	if v, err := o.decodeNew(zero); err == nil {
+		if again, err := o.encodeGuarded(v); err == nil {
+			return [][]byte{zero, again}
 		}
-		zeros = append(zeros, zero)
-		if v, err := o.decodeNew(zero); err == nil {
-			if again, err := o.append(nil, v.Interface()); err == nil {
-				zeros = append(zeros, again)
-			}
-		}
-	})
-	return zeros
+	}
+	return [][]byte{zero}
+}
+
+// encodeGuarded encodes the value that v points to. It returns a panic of the type's code as an error.
+func (o *opaque) encodeGuarded(v reflect.Value) (out []byte, err error) {
+	if p := panics.Catch(func() { out, err = o.append(nil, v.Interface()) }); p != nil {
+		return nil, p
+	}
+	return out, err
 }
 
 // isBinaryZero reports whether raw encodes the zero value of s. It returns false if s has no Go type. Replicas compare only

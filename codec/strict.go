@@ -16,8 +16,9 @@ import (
 //	" name{…}"    the fields of each protobuf message; see describeMessages
 const strictMark = wirefmt.StrictMark
 
-// Strict returns a codec for values that several programs must all understand, such as the commands of a group. It returns c if T
-// contains no protobuf message and no type with its own codec or binary methods. The encoding is the same as that of c, but:
+// Strict returns a codec for values that several programs must all understand, such as the commands of a group. It returns c if c is
+// not from [For] or [Proto], or if T contains no protobuf message and no type with its own codec or binary methods. The encoding is
+// the same as that of c, but:
 //
 //   - Append rejects a value that the type's own code cannot decode, and a protobuf message with unknown fields.
 //   - The description says so, and lists the fields of the messages. [Compare] reports a loss if the reader's description lacks
@@ -58,7 +59,8 @@ func makeStrict(root *shape, bare bool) string {
 		}
 	}
 	text := strictMark
-	if root.bare = bare; bare {
+	root.bare = bare
+	if bare {
 		text += "="
 	}
 	return text + describeMessages(messages)

@@ -16,7 +16,8 @@ type picky struct{ n byte }
 func (p picky) MarshalBinary() ([]byte, error) { return []byte{p.n}, nil }
 
 func (p *picky) UnmarshalBinary(data []byte) error {
-	if p.n = data[0]; p.n >= 100 {
+	p.n = data[0]
+	if p.n >= 100 {
 		return errors.New("unknown kind")
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -46,7 +47,8 @@ func (v2View) Release() {}
 // joinAsV2 makes a node join a collection as a version 2 replica.
 func joinAsV2(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[v2Command, struct{}, replica.Result] {
 	t.Helper()
-	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() v2StateMachine { return v2StateMachine{kind, replica.NewOpaque(rows)} })
+	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() v2StateMachine { return v2StateMachine{kind, replica.NewOpaque(rows)} },
+		groups.WithCodec[v2Command](v2Codec{codec.Must(codec.For[v2Command]())}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,4 +57,13 @@ func joinAsV2(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind,
 		t.Fatal(err)
 	}
 	return g
+}
+
+// v2Codec is a wrapper like replica.Codec, so its members announce a plain description.
+type v2Codec struct{ codec.Codec[v2Command] }
+
+func (c v2Codec) String() string { return codec.Description(c.Codec) }
+
+func (c v2Codec) Resolve(description string) (codec.Decoder[v2Command], error) {
+	return codec.Resolve(c.Codec, description)
 }

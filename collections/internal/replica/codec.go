@@ -13,6 +13,8 @@ var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{cod
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
 // Decoding matters because every member decodes every write. Other commands use the generic codec.
+//
+// codec.Strict leaves such a wrapper as it is. All releases decode [Text] alike, and a strict type would prevent a rollback.
 type commandCodec struct{ codec.Codec[Command] }
 
 // String returns the description. It implements fmt.Stringer for codec.Description.
