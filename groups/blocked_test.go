@@ -54,7 +54,7 @@ type gatedLog struct {
 }
 
 func (l gatedLog) Images() logstore.Images {
-	return gatedImages{lastingImages{l.Log.Images()}, l.store}
+	return gatedImages{lastingImages{Images: l.Log.Images()}, l.store}
 }
 
 func (l gatedLog) Submit(b logstore.Batch) (uint64, bool, error) {

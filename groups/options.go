@@ -256,8 +256,9 @@ func BootstrapAlone() Option {
 // largest logs are compacted, as far as no healthy member needs their entries. Each log may keep 1 MiB or the size of its
 // snapshot, whichever is larger. A log whose MaxBytes is above 128 MiB is exempt until the disk is full.
 //
-// An in-memory group takes a snapshot only when a member needs it. Each member keeps up to two snapshots, until 10 s
-// after their last use, or 45 s if a fetch was interrupted. On disk, the newest snapshot is always kept.
+// An in-memory group takes a snapshot before its first compaction, and then only when a member needs it. Each member keeps up
+// to two snapshots, until 10 s after their last use, or 45 s if a fetch was interrupted. On disk, the newest snapshot is always
+// kept. A member whose snapshot fails, or fails the trial of [Snapshotter], keeps its log beyond all these limits.
 type Retention struct {
 	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
 	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a

@@ -78,8 +78,9 @@ func TestCatchUpUnderMemoryLimit(t *testing.T) {
 						opts = append(opts, groups.WithStorage(&lastingStore{Store: logstore.Memory()}))
 					}
 					g, err := groups.Join(n, key, func() *largeCounter {
-						m := &largeCounter{onRestore: func() { restoring.Store(true); <-paused.Done() }}
+						m := &largeCounter{onRestore: func() {}}
 						if i == 2 {
+							m.onRestore = func() { restoring.Store(true); <-paused.Done() }
 							first.Do(func() { old = weak.Make(m) })
 						}
 						return m

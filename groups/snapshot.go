@@ -1,7 +1,9 @@
 package groups
 
 import (
+	"context"
 	"io"
+	"reflect"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
@@ -48,6 +50,10 @@ type Snapshotter interface {
 	// If the node has a memory limit that cannot hold two states, a durable member interrupts Restore with a read error. It
 	// stores the snapshot, releases the old state machine, and restores the stored copy. An error then fails the group on this
 	// node, as it does at a restart.
+	//
+	// Before its first compaction after Join, a member restores a snapshot of up to 16 MiB into a new state machine as a trial, and
+	// discards that instance. Restore must therefore change nothing but its own instance. An error or a panic counts as a failure
+	// of Snapshot, so the member keeps its log. A durable member repeats the trial when its snapshot has more than doubled.
 	Restore(r io.Reader) error
 }
 
@@ -116,7 +122,12 @@ func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.
 
 // Prepare implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) Prepare(r io.Reader, set *parts.Set) (any, error) {
-	p, restored := a.prepare(a.newMachine(), set), false
+	return a.restore(a.newMachine(), r, set)
+}
+
+// restore reads a snapshot into a new state machine, and returns a preparedState.
+func (a *adapter[C, Q, R]) restore(m Machine[C, Q, R], r io.Reader, set *parts.Set) (transfer.Discarder, error) {
+	p, restored := a.prepare(m, set), false
 	defer func() {
 		if !restored { // Restore may also have panicked
 			p.Discard()
@@ -127,6 +138,27 @@ func (a *adapter[C, Q, R]) Prepare(r io.Reader, set *parts.Set) (any, error) {
 	}
 	restored = true
 	return p, nil
+}
+
+// TryRestore implements transfer.TrialRestorer.
+func (a *adapter[C, Q, R]) TryRestore(r io.Reader, set *parts.Set) error {
+	m := a.newMachine()
+	// A constructor that always returns the same instance works until the first fetch. Restore would overwrite the live state.
+	if a.isInstalled(m) {
+		return nil
+	}
+	p, err := a.restore(m, r, set)
+	if err == nil {
+		p.Discard()
+	}
+	return err
+}
+
+// isInstalled reports whether m is the current state machine.
+func (a *adapter[C, Q, R]) isInstalled(m any) bool {
+	_ = a.mu.rlock(context.Background(), nil) // cannot fail
+	defer a.mu.runlock()
+	return reflect.ValueOf(m).Comparable() && m == any(a.machine)
 }
 
 // Install implements transfer.Snapshotter.

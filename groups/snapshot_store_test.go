@@ -1,6 +1,7 @@
 package groups_test
 
 import (
+	"encoding/binary"
 	"sync"
 	"testing"
 	"time"
@@ -14,6 +15,8 @@ import (
 // lastingStore is an in-memory store that claims to keep snapshot images across restarts, and lets tests list them.
 type lastingStore struct {
 	logstore.Store
+	durable bool
+
 	mu     sync.Mutex
 	images logstore.Images
 }
@@ -23,22 +26,49 @@ type lastingLog struct {
 	images lastingImages
 }
 
-type lastingImages struct{ logstore.Images }
+type lastingImages struct {
+	logstore.Images
+	parts lastingParts
+}
+
+// lastingParts keeps the parts of one run as images, named by the start of their hashes.
+type lastingParts struct{ images logstore.Images }
+
+func partName(hash id.ID) uint64 { return binary.BigEndian.Uint64(hash[:]) }
+
+func (lastingParts) Enable() error          { return nil }
+func (lastingParts) Disable() error         { return nil }
+func (lastingParts) List() ([]id.ID, error) { return nil, nil }
+func (lastingParts) Drop(...id.ID) error    { return nil }
+
+func (p lastingParts) Create(hash id.ID) (logstore.ImageWriter, error) {
+	return p.images.Create(partName(hash))
+}
+func (p lastingParts) Open(hash id.ID) (logstore.Image, error) { return p.images.Open(partName(hash)) }
 
 func (s *lastingStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
 	l, err := s.Store.Open(group, notify)
 	if err != nil {
 		return nil, err
 	}
+	other, err := logstore.Memory().Open(group, func(uint64, error) {})
+	if err != nil {
+		return nil, err
+	}
+	images := lastingImages{l.Images(), lastingParts{other.Images()}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.images = lastingImages{l.Images()}
-	return &lastingLog{l, lastingImages{l.Images()}}, nil
+	s.images = images
+	return &lastingLog{l, images}, nil
 }
+
+func (s *lastingStore) Durable() bool { return s.durable }
 
 func (l *lastingLog) Images() logstore.Images { return l.images }
 
 func (lastingImages) Lasting() bool { return true }
+
+func (i lastingImages) Parts() logstore.Parts { return i.parts }
 
 func (s *lastingStore) list(t testing.TB) []uint64 {
 	t.Helper()

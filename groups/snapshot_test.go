@@ -232,8 +232,8 @@ func TestFailedSnapshotsAreRetried(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		shared := new(snapFaults)
-		shared.failSnapshot.Store(true)
 		net, key, _, sum := startCompactedGroup(t, 3, shared, shared, shared)
+		shared.failSnapshot.Store(true)
 		net.Add()
 		net.DiscoverAll(t.Context())
 		f := new(snapFaults)

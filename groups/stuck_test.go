@@ -102,8 +102,8 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		shared := new(snapFaults)
-		shared.failSnapshot.Store(true)
 		net, key, gs, sum := startCompactedGroup(t, 3, shared, shared, shared)
+		shared.failSnapshot.Store(true)
 		net.Add()
 		net.DiscoverAll(t.Context())
 		late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), shortCallTimeout, smallRetention(64))

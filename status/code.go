@@ -87,7 +87,7 @@ const (
 	CodeNoCandidate Code = "no-candidate"
 	// CodeTransferStalled means that the member needs a snapshot and cannot fetch it.
 	CodeTransferStalled Code = "transfer-stalled"
-	// CodeSnapshotFailed means that the member cannot write a snapshot for other members.
+	// CodeSnapshotFailed means that the member cannot write a snapshot, or cannot restore it.
 	CodeSnapshotFailed Code = "snapshot-failed"
 	// CodeStateDiverged means that the member's state differs from the states of other members.
 	CodeStateDiverged Code = "state-diverged"

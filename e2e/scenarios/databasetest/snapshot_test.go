@@ -128,11 +128,15 @@ func TestSnapshotFailsOnAllHosts(t *testing.T) {
 			}
 		}
 	})
-	s.inMemory = true // the log is then compacted without a snapshot
+	s.inMemory, s.fails = true, "" // after its first compaction, such a group takes snapshots only for a member that waits
 	simulate(t, "a member waits", s, func(t *testing.T, l *lab) {
 		leader, _, _ := l.roles()
 		term := leader.Status().Term
 		leader.compact(50)
+		for _, h := range l.hosts {
+			l.WaitFor("a compaction", func() bool { return h.Status().LogCut })
+			h.set(behavior{fails: "Snapshot"})
+		}
 		h := l.add(behavior{})
 		time.Sleep(30 * time.Second)
 		start := time.Now()

@@ -157,7 +157,10 @@ func (c *compactor) tick() {
 	if c.memory.Full && c.memory.LogShare != 0 && s.bytes > c.bytesWhenFull+maxGrowthWhenFull {
 		s.pinned = 0
 	}
-	if upTo := c.cfg.compactionIndex(s); upTo != 0 {
+	switch upTo := c.cfg.compactionIndex(s); {
+	case upTo != 0 && c.r.markers.awaitsTrial(), c.r.markers.retriesTrial():
+		c.r.markers.startTrial()
+	case upTo != 0:
 		if err := c.log.Compact(upTo); err != nil {
 			c.abort(err)
 		}

@@ -59,7 +59,7 @@ func (ms *markers) wantedFor() time.Duration {
 func (ms *markers) startAt(index uint64) { ms.latest = index }
 
 func (ms *markers) idle() bool {
-	awaitsRetry := ms.r.snapshots.backingOff() && ms.due()
+	awaitsRetry := ms.r.snapshots.backingOff() && ms.due() || ms.retriesTrial()
 	return !ms.wanted && ms.proposed == 0 && !awaitsRetry
 }
 
@@ -207,21 +207,23 @@ func (ms *markers) force() {
 	ms.takeForced()
 }
 
-// takeForced takes a snapshot at the last delivered entry, without a marker.
-func (ms *markers) takeForced() {
+// takeForced takes a snapshot at the last delivered entry, without a marker. It returns the request for the driver, or nil if
+// that entry is unreadable.
+func (ms *markers) takeForced() *Marker {
 	term, err := ms.log.Term(ms.delivered)
 	if err != nil {
-		return
+		return nil
 	}
 	run := Apply{RaftIndex: ms.r.offset + ms.delivered, Term: term}
 	run.Marker = ms.newMarker(ms.delivered, term, ms.cfg.ChunkBytes, true)
 	ms.r.deliver(run)
+	return run.Marker
 }
 
 // newMarker returns a request for the driver to take a snapshot at the given position.
 func (ms *markers) newMarker(index, term uint64, chunk int, forced bool) *Marker {
 	sn := ms.r.snapshots.add(snapshot{index: index, term: term, userIndex: ms.userIndex, conf: ms.conf, forced: forced})
-	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: ms.stateAt(index, term).Encode()}
+	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: ms.stateAt(index, term).Encode(), Trial: ms.r.snapshots.needTrials()}
 }
 
 // markerEntry is a decoded controlMarker entry.

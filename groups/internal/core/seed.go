@@ -94,7 +94,7 @@ func (s *seeder) ready() bool {
 		Conf: firstConf(ancestry.Founders), Table: member.NewTable(ancestry.Founders, member.NewSessions(0)),
 	}
 	// Store the seed under a unique index, because this member may later fetch another member's seed at seedIndex.
-	s.out.Seed = &Marker{ID: s.marker, Index: ^s.marker, Chunk: s.cfg.ChunkBytes, State: state.Encode()}
+	s.out.Seed = &Marker{ID: s.marker, Index: ^s.marker, Chunk: s.cfg.ChunkBytes, State: state.Encode(), Trial: s.r.snapshots.needTrials()}
 	return false
 }
 

@@ -70,6 +70,7 @@ type Marker struct {
 	Index uint64 // raft index
 	Chunk int    // size in bytes of each chunk except the last
 	State []byte // the engine's part of the snapshot, an encoded State
+	Trial bool   // the write must fail if the state machine cannot restore the snapshot
 }
 
 // Divergence reports that the root of this member's state at a marker differs from the agreed root.
@@ -99,6 +100,7 @@ type snapshot struct {
 	isAgreed      bool
 	proposed      uint64         // term in which this member proposed the root, or zero
 	forced        bool           // taken by this member alone, without a marker
+	trialOnly     bool           // forced only to test Restore, and dropped once it is written
 	replaces      bool           // it displaced a snapshot that was still being written
 	inheritedFrom wire.HistoryID // parent history, if inherited; then it is used only for restarts
 	lastUsed      time.Duration  // last time a member needed it
@@ -125,6 +127,7 @@ func (sn *snapshot) replacesLog() bool {
 type snapshots struct {
 	*env
 	persistent    bool          // snapshots survive restarts, so the newest agreed snapshot is always kept
+	passedTrial   bool          // a trialOnly snapshot has been written since this member started
 	failures      uint8         // consecutive snapshots that this member could not write; see snapshot_failures.go
 	failedAt      time.Duration // time of the latest of them
 	all           []*snapshot   // oldest first
@@ -232,6 +235,10 @@ func (s *snapshots) onWritten(id uint64, root Root) {
 		s.countResult(root != Root{})
 		s.checkRoot(sn)
 		s.statusChanged()
+		if sn.trialOnly {
+			s.passedTrial = root != Root{}
+			s.drop(slices.Index(s.all, sn)) // it would pin the log
+		}
 	}
 }
 

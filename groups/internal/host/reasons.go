@@ -262,7 +262,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Add(status.CodeNotAllowed, s.ownTicketNote())
 	}
 	if u := s.SnapshotFailure; u != nil {
-		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
+		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot (failing for %s): %v",
 			humanize.Duration(g.svc.now()-u.Since), u.Err)
 	}
 	ahead, _ := reportedOffset(g, s)

@@ -62,6 +62,14 @@ func (d transferDriver) Restoring(chunk core.Index) {
 	}
 }
 
+func (d transferDriver) TryingRestore(running bool) {
+	if running {
+		d.g.supervisor.restoreCall.Set(CallRestoreTrial, 0)
+	} else {
+		d.g.supervisor.restoreCall.Done()
+	}
+}
+
 func (d transferDriver) CountBytes(sent, received int) {
 	d.g.metrics.stateSent.Add(sent)
 	d.g.metrics.stateReceived.Add(received)

@@ -47,7 +47,7 @@ type Closer interface {
 // records whether it caused the failure of the group.
 type supervisor struct {
 	g           *Group
-	restoreCall CallTracker        // Restore call in progress; written by the fetch and by the applier
+	restoreCall CallTracker        // Restore call in progress; written by the fetch, a trial and the applier
 	monitors    [2]slowCallMonitor // monitors of the applier's calls and of Restore; used only by the loop
 	failed      atomic.Bool        // set before the group fails because of an error in its state machine
 	closing     atomic.Bool        // set by closeMachine
@@ -112,6 +112,7 @@ const (
 	CallRestoreSaved                     // restoring a snapshot from the local store
 	CallAwaitParts                       // waiting for parts to be stored before applying a command
 	CallFlush                            // flushing a run of commands
+	CallRestoreTrial                     // restoring this member's snapshot as a trial; the index is zero
 )
 
 var callFormats = [...]string{
@@ -123,6 +124,7 @@ var callFormats = [...]string{
 	CallRestoreSaved: "the state machine's Restore has been reading the saved state as of command %d",
 	CallAwaitParts:   "writing parts of the state to the disk has blocked command %d",
 	CallFlush:        "the state machine's FlushState has been committing the commands from %d",
+	CallRestoreTrial: "the log is kept, because the state machine's Restore has been reading its own snapshot",
 }
 
 // CallTracker records the state machine call in progress. The caller of the state machine sets it, and the loop samples
@@ -178,6 +180,9 @@ func (m *slowCallMonitor) describe() string {
 	what := CallKind(m.word >> 56)
 	if what == 0 || int(what) >= len(callFormats) {
 		return ""
+	}
+	if what == CallRestoreTrial {
+		return callFormats[what]
 	}
 	return fmt.Sprintf(callFormats[what], m.word&(1<<56-1))
 }

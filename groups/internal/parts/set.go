@@ -27,8 +27,9 @@ func (t *Table) releasePartLocked(p *part) {
 
 // Set maps keys to parts. Its owner must call Release.
 type Set struct {
-	table  *Table
-	origin *Set // the set of which this set is a clone, or nil
+	table   *Table
+	origin  *Set // the set of which this set is a clone, or nil
+	scratch bool // see Scratch
 
 	parts map[uint64]*part
 	size  int64 // total size of parts in bytes
@@ -86,7 +87,11 @@ func (s *Set) deleteLocked(key uint64) {
 }
 
 // Erase records that the data which the state no longer contains must be removed from the store; see [Table.TakeErasure].
-func (s *Set) Erase() { s.table.erasure.Store(true) }
+func (s *Set) Erase() {
+	if !s.scratch {
+		s.table.erasure.Store(true)
+	}
+}
 
 // Release removes all parts. It does nothing if s is nil.
 func (s *Set) Release() {
@@ -111,6 +116,15 @@ func (s *Set) Clone() *Set {
 		p.refs++
 	}
 	return &Set{table: s.table, origin: s, parts: maps.Clone(s.parts), size: s.size, saved: s.size}
+}
+
+// Scratch is like Clone, for a state machine that will be discarded. Erase has no effect on the result.
+func (s *Set) Scratch() *Set {
+	clone := s.Clone()
+	if clone != nil {
+		clone.scratch = true
+	}
+	return clone
 }
 
 // MarkSaved records that this clone becomes the latest snapshot of the set from which it was cloned.

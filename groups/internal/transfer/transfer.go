@@ -98,6 +98,9 @@ type Driver interface {
 	// 0 means that the read has finished.
 	Restoring(chunk core.Index)
 
+	// TryingRestore reports the start and the end of a call of [TrialRestorer.TryRestore].
+	TryingRestore(running bool)
+
 	// CountBytes counts snapshot bytes that were sent to and received from other members.
 	CountBytes(sent, received int)
 
@@ -159,6 +162,8 @@ type Snapshots struct {
 
 	limits  memoryLimits
 	loading atomic.Pointer[imageLoad] // the stored snapshot or backup that is being restored, or nil
+
+	minTrialSize atomic.Int64 // size in bytes from which a snapshot needs a trial; see tryRestore
 
 	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
 	detached *detachedFetch // nil if there is none; owned by the group's loop

@@ -106,6 +106,7 @@ func (m *testMember) Guard(call func()) error        { return guard(call) }
 func (m *testMember) Describe(peer id.PeerID) string { return peer.Short() }
 func (m *testMember) Notify(ev Event)                { m.events <- ev }
 func (m *testMember) Restoring(core.Index)           {}
+func (m *testMember) TryingRestore(bool)             {}
 func (m *testMember) CountBytes(sent, _ int)         { m.sent.Add(int64(sent)) }
 func (m *testMember) NodeReceived() *atomic.Int64    { return &m.received }
 func (m *testMember) Sources() ([]id.PeerID, id.PeerID) {

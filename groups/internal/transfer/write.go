@@ -91,6 +91,11 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 	if len(raw) > snap.MaxManifestSize {
 		return false, snap.ErrManifest
 	}
+	if m.Trial { // before the commit, because a restart would restore the stored snapshot
+		if err := s.tryRestore(ctx, view, manifest.Size); err != nil {
+			return false, err
+		}
+	}
 	var data logstore.Image
 	if !out.full {
 		if err := w.Commit(raw); err != nil {

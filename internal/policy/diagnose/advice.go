@@ -162,7 +162,7 @@ var advice = map[status.Code]Advice{
 			"log is compacted before the fetch completes, raise the Retention option that the reason names.",
 	},
 	status.CodeSnapshotFailed: {
-		Action: "Fix the error that the state machine's Snapshot returns.",
+		Action: "Fix the error in the state machine's Snapshot or Restore. The log grows until then.",
 	},
 	status.CodeStateDiverged: {
 		Action: "Do not read from the member that has diverged. The state machine is not deterministic, or it encodes equal states " +
