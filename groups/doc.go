@@ -8,8 +8,8 @@
 //	res, err := group.Execute(ctx, 3)                       // committed by a quorum and applied locally
 //	sum, err := group.Query(ctx, struct{}{}, groups.Strong) // linearizable
 //
-// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups. A state machine that keeps
-// its state in a database also has the methods of [StateFlusher] and [StateCloser]. Test the implementation with
+// Implement [Machine] to define the state, and use [SnapshotsOf] to enable log compaction and backups. A state machine that
+// keeps its state in a database implements [Snapshotter] itself, and also [StateFlusher] and [StateCloser]. Test the implementation with
 // [github.com/mosaik-go/mosaik/groups/machinetest.Check].
 //
 // # Guarantees

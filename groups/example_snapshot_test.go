@@ -3,7 +3,6 @@ package groups_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -15,9 +14,16 @@ import (
 )
 
 // Guests is a state machine that supports snapshots. It records names in order of arrival.
-type Guests struct{ names []string }
+type Guests struct {
+	groups.Snapshots
+	names []string
+}
 
-func NewGuests() *Guests { return new(Guests) }
+func NewGuests() *Guests {
+	g := new(Guests)
+	g.Snapshots = groups.SnapshotsOf(&g.names)
+	return g
+}
 
 func (*Guests) Signature() id.ID { return id.Of("example guests v1") }
 
@@ -28,17 +34,8 @@ func (g *Guests) Apply(_ groups.ApplyContext, name string) []string {
 
 func (g *Guests) Query(struct{}) []string { return slices.Clone(g.names) }
 
-// Snapshot returns the current state. Equal states must be encoded as equal bytes.
-func (g *Guests) Snapshot() (groups.View, error) {
-	state, err := json.Marshal(g.names)
-	return groups.BytesView(state), err
-}
-
-// Restore is called on a new state machine from NewGuests.
-func (g *Guests) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&g.names) }
-
 // This example backs up a running group, and bootstraps another group from the backup.
-func ExampleSnapshotter() {
+func ExampleSnapshotsOf() {
 	ctx := context.Background()
 	net, err := mosaik.New(ctx, "hotel", mosaik.WithoutRegistry())
 	if err != nil {

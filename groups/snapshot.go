@@ -16,7 +16,7 @@ import (
 // Snapshotter is an optional interface of a [Machine] that enables log compaction. Members that join later then fetch a
 // snapshot instead of the compacted entries; see [Retention]. Without it, every member keeps the whole log in memory,
 // and a new member replays all commands. Either all members or none must implement it, because a member that cannot
-// restore a snapshot cannot join a group that has compacted its log.
+// restore a snapshot cannot join a group that has compacted its log. [SnapshotsOf] implements it for a state in memory.
 //
 // Snapshots must be canonical: two replicas that applied the same commands must write the same bytes. In particular, do
 // not write a Go map in iteration order. All members take a snapshot at the same log index and agree on its hash, so a

@@ -26,6 +26,7 @@ var machineChecks = map[string][]string{
 		counterArguments,
 		`newSessions, []login{{"ann", 3e9}, {"bob", 1e9}, {"ann", 1e9}, {"bob", 1e9}}, []string{"ann", "bob"}`,
 	},
+	"docs/guide/exactly-once.md": {`newAccount, []deposit{{"a", 1, 5}, {"b", 1, 7}, {"a", 1, 5}, {"a", 2, 1}}, []string{"a", "b"}`},
 	"docs/reference/groups.md": {
 		`func() *archive { return new(archive) }, [][]byte{{1}, make([]byte, 4<<20), {2}}, []struct{}{{}}`,
 	},
@@ -41,6 +42,9 @@ var machineChecks = map[string][]string{
 		{{position{3, 1}, Order{"ann", true, 12, 4}}}}, []struct{}{{}}`},
 	"examples/statemachine/main.go": {counterArguments},
 }
+
+// scenarios names the file in testdata that runs the code of a page on simulated nodes, in a function named scenario.
+var scenarios = map[string]string{"docs/guide/change.md": "json_snapshots.go", "docs/guide/exactly-once.md": "gateway.go"}
 
 // checkedElsewhere lists the files whose state machines have their own tests, and a page that quotes one of them.
 var checkedElsewhere = []string{"examples/pricebook/book.go", "examples/database/ledger.go", "docs/guide/database.md"}
@@ -67,12 +71,17 @@ func (a *archive) Restore(r io.Reader) error {
 `
 
 	// groupsGuideRest holds the declarations that docs/guide/groups.md omits.
-	groupsGuideRest = `import ("bufio"; "encoding/binary"; "io"; "time")
+	groupsGuideRest = `import "time"
 type login struct { User string; For time.Duration }
-type sessions struct { until map[string]time.Time }
-func newSessions() *sessions { return &sessions{map[string]time.Time{}} }
-func (*sessions) Signature() id.ID { return id.Of("sessions") }
 func (s *sessions) Query(user string) bool { return !s.until[user].IsZero() }
+`
+
+	gatewayImports = `import ("context"; "time"; "github.com/mosaik-go/mosaik"; "github.com/mosaik-go/mosaik/functions")
+`
+
+	// restoreHeader precedes the Restore method of docs/guide/change.md.
+	restoreHeader = `package main
+import ("bytes"; "encoding/json"; "io")
 `
 
 	checkFile = `package machine
@@ -94,13 +103,13 @@ var (
 	applyMethod = regexp.MustCompile(`(?m)^func \(.*\) Apply\(`)
 )
 
-// TestStateMachines runs machinetest.Check on the state machines of the examples and the manual. It compiles them as
-// packages of one program, because linking a test for each would take much longer than the checks.
+// TestStateMachines runs machinetest.Check on the state machines of the examples and the manual, and their scenarios. It
+// compiles them as packages of one program, because linking a test for each would take much longer than the checks.
 func TestStateMachines(t *testing.T) {
 	overlay := make(map[string]string)
 	var imports, tests string
 	for file, checks := range machineChecks {
-		name := strings.NewReplacer("/", "_", ".", "_").Replace(file)
+		name := strings.NewReplacer("/", "_", ".", "_", "-", "_").Replace(file)
 		dir := "examples/machines/" + name
 		for i, source := range machineSources(t, file) {
 			overlay[fmt.Sprintf("%s/source%d.go", dir, i)] = strings.Replace(source, "package main\n", "package machine\n", 1)
@@ -108,6 +117,10 @@ func TestStateMachines(t *testing.T) {
 		var calls string
 		for _, arguments := range checks {
 			calls += "if err := machinetest.Check(" + arguments + "); err != nil { t.Error(err) }\n"
+		}
+		if source, ok := scenarios[file]; ok {
+			overlay[dir+"/scenario.go"] = readSource("e2e/howto/testdata/" + source)
+			calls += "scenario(t)\n"
 		}
 		overlay[dir+"/check.go"] = fmt.Sprintf(checkFile, calls)
 		imports += fmt.Sprintf("import %s %q\n", name, "github.com/mosaik-go/mosaik/"+dir)
@@ -132,7 +145,9 @@ func machineSources(t *testing.T, file string) []string {
 	case "docs/reference/groups.md":
 		return []string{excerptHeader + groupsReferenceRest + excerpts(text)}
 	case "docs/guide/change.md":
-		return []string{changedPricebook(t)["examples/pricebook/book.go"]}
+		return []string{changedPricebook(t)["examples/pricebook/book.go"], restoreHeader + excerpts(text)}
+	case "docs/guide/exactly-once.md":
+		return []string{excerptHeader + gatewayImports + excerpts(text)}
 	case "docs/start/service.md":
 		return programBlock.FindStringSubmatch(text)[1:]
 	}

@@ -2,8 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
-	"io"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/groups"
@@ -49,21 +47,25 @@ type output struct {
 
 // book is the state machine of the matching engine.
 type book struct {
+	groups.Snapshots
+	state
+}
+
+// state is what a snapshot of the book contains.
+type state struct {
 	Bids, Asks []Order  // resting orders, by price-time priority
 	Last       position // position of the latest order
 	Recent     []output // fills of the uncommitted orders, which a matcher that takes over needs again
 }
 
-func newBook() *book { return new(book) }
-
-func (*book) Signature() id.ID            { return id.Of("example order book v4") }
-func (*book) Query(struct{}) []Fill       { return nil }
-func (b *book) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(b) }
-
-func (b *book) Snapshot() (groups.View, error) {
-	data, err := json.Marshal(b)
-	return groups.BytesView(data), err
+func newBook() *book {
+	b := new(book)
+	b.Snapshots = groups.SnapshotsOf(&b.state)
+	return b
 }
+
+func (*book) Signature() id.ID      { return id.Of("example order book v4") }
+func (*book) Query(struct{}) []Fill { return nil }
 
 // Apply implements groups.Machine. It places each order once, and returns the fills of the whole batch.
 func (b *book) Apply(_ groups.ApplyContext, batch []input) (fills []Fill) {

@@ -1,9 +1,7 @@
 package machinetest_test
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/machinetest"
@@ -12,25 +10,24 @@ import (
 
 // Invoices is a state machine that gives each order an invoice number.
 type Invoices struct {
-	Numbers map[string]int
-	last    int // the mistake: encoding/json omits unexported fields
+	groups.Snapshots
+	numbers map[string]int
+	last    int
 }
 
-func NewInvoices() *Invoices { return &Invoices{Numbers: make(map[string]int)} }
+func NewInvoices() *Invoices {
+	m := &Invoices{numbers: make(map[string]int)}
+	m.Snapshots = groups.SnapshotsOf(&m.numbers) // the mistake: last is part of the state too
+	return m
+}
 
-func (*Invoices) Signature() id.ID            { return id.Of("example invoices v1") }
-func (m *Invoices) Query(order string) int    { return m.Numbers[order] }
-func (m *Invoices) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(m) }
+func (*Invoices) Signature() id.ID         { return id.Of("example invoices v1") }
+func (m *Invoices) Query(order string) int { return m.numbers[order] }
 
 func (m *Invoices) Apply(_ groups.ApplyContext, order string) int {
 	m.last++
-	m.Numbers[order] = m.last
+	m.numbers[order] = m.last
 	return m.last
-}
-
-func (m *Invoices) Snapshot() (groups.View, error) {
-	data, err := json.Marshal(m)
-	return groups.BytesView(data), err
 }
 
 // Check finds a field that the snapshot omits. A test would call it inside synctest.Test, and pass the error to t.Fatal.
