@@ -298,3 +298,18 @@ func TestNodeCloseReleasesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestKeyOfWrongForm(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		nonces := must[*collections.Map[[2]byte, int]](t)(collections.NewMap[[2]byte, int](program, "nonces"))
+		if _, err := nonces.Put(t.Context(), [2]byte{1, 2}, 7); err != nil {
+			t.Fatal(err)
+		}
+		c := serve(t, gateway)
+		c.want(200, `7`, "GET", "api/maps/nonces?key=[1,2]", "")
+		c.want(404, `has no [1,3]`, "GET", "api/maps/nonces?key=[1,3]", "")
+		c.want(400, `must be [2]`, "GET", "api/maps/nonces?key=0x0102", "")
+	})
+}

@@ -3,10 +3,8 @@ package web
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 )
 
@@ -150,9 +148,9 @@ func valueResponse(v collections.JSON) response {
 	return response{value: storedJSON(v), etag: etagOf(v)}
 }
 
-// checkFound returns the error for the read of a key. A key that does not fit the key type is missing.
+// checkFound returns the error for the read of a key.
 func (c *call) checkFound(key collections.JSON, found bool, err error) error {
-	if err == nil && !found || errors.Is(err, codec.ErrValue) {
+	if err == nil && !found {
 		return notFoundf(keyParam, "the %s %q has no %.80s", c.collection.key.kind, c.collection.key.name, key)
 	}
 	return err

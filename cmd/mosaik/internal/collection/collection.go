@@ -5,6 +5,7 @@ package collection
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -80,8 +81,8 @@ func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
 		}
 		v, ok, err := k.get(ctx, h, args)
 		switch {
-		case err != nil && !isInvalidValue(err): // An argument of another type is not in the collection.
-			return err
+		case err != nil:
+			return keyError(h.status.Keys, k.GetArgs, err)
 		case !ok:
 			return notFound(k.GetArgs, args)
 		}
@@ -129,6 +130,33 @@ func typeError(err error) error {
 	return err
 }
 
+// keyError returns the error of a get or delete. For a key that does not have the type typ, it shows the JSON form of that type. use
+// names the argument as in a usage line.
+func keyError(typ, use string, err error) error {
+	if !isInvalidValue(err) {
+		return err
+	}
+	err = fmt.Errorf("invalid %s: %w", argumentName(use), typeError(err))
+	if example := zeroKey(typ); example != "" {
+		return fmt.Errorf("%w; write it as JSON, such as %s", err, example)
+	}
+	return err
+}
+
+// zeroKey returns the JSON of the zero key, or an empty string if only the Go type can encode that key.
+func zeroKey(typ string) text {
+	name, description, _ := strings.Cut(typ, " ")
+	c, err := codec.LenientJSON(name, description)
+	if err != nil || strings.Contains(description, "binary(") {
+		return ""
+	}
+	zero := json.RawMessage("null")
+	if encoded, err := c.Append(nil, &zero); err != nil || c.Decode(encoded, &zero) != nil {
+		return ""
+	}
+	return text(zero)
+}
+
 // isInvalidValue reports whether err is about a key or a value that the collection's types cannot represent.
 func isInvalidValue(err error) bool {
 	_, ok := errors.AsType[*codec.FieldError](err)
@@ -145,7 +173,7 @@ func (k *Kind) Remove(ctx context.Context, c Config, args []string) error {
 		o, err := k.remove(ctx, h, args[0])
 		switch {
 		case err != nil:
-			return err
+			return keyError(h.status.Keys, k.DeleteArgs, err)
 		case !o.OK:
 			return notFound(k.DeleteArgs, args)
 		}
@@ -202,8 +230,11 @@ func notFound(use string, args []string) error {
 	if len(args) == 0 {
 		return errors.New("there is no value")
 	}
-	return fmt.Errorf("there is no %s %s", strings.ToLower(strings.Trim(use, "[]")), args[0])
+	return fmt.Errorf("there is no %s %s", argumentName(use), args[0])
 }
+
+// argumentName converts the argument in a usage line, such as [KEY], to a word.
+func argumentName(use string) string { return strings.ToLower(strings.Trim(use, "[]")) }
 
 func parsePosition(arg string) (int, error) {
 	i, err := strconv.Atoi(arg)
