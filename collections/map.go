@@ -19,6 +19,7 @@ type MapReader[K comparable, V any] struct{ *handle }
 // Map is a replicated map that this node reads and writes.
 //
 // K can be any type that package codec accepts as a map key. Keys are ordered by value, and struct keys field by field.
+// A method Cmp or Compare defines the order of its type; docs/reference/collections.md describes its cost and the exceptions.
 // V can be any type that package codec encodes. An encoded key and its value are limited to 1 MiB together.
 //
 // A Map also has all methods of [MapReader], such as [MapReader.All], [MapReader.Range] and [MapReader.Watch].
@@ -156,8 +157,8 @@ func (m *Map[K, V]) DeleteMany(ctx context.Context, keys ...K) (Outcome[int], er
 }
 
 // CompareAndSwap replaces the value of a key if it equals old. OK reports whether it did; if not, Outcome.Value is the
-// existing value, or the zero value if the key is missing. Values are compared by their encodings. The entry keeps its
-// expiry unless [TTL] is given.
+// existing value, or the zero value if the key is missing. Values are compared by their encodings, and a value that was
+// read equals the stored one. The entry keeps its expiry unless [TTL] is given.
 func (m *Map[K, V]) CompareAndSwap(ctx context.Context, key K, old, new V, opts ...PutOption) (Outcome[V], error) {
 	r := engine.Request{Act: replica.Edit, Key: &key, Value: &new}
 	if o := putOptionsOf(opts); o.hasTTL {

@@ -170,7 +170,7 @@ func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P
 
 // PopMin removes the oldest ready entry of the lowest priority and returns it in Outcome.Value. OK reports whether such
 // an entry existed. No two calls return the same entry. If another version of the program wrote a value that V cannot
-// hold, the entry stays in the queue and the error wraps [ErrTypeMismatch].
+// hold, the entry stays in the queue and the error wraps [ErrTypeMismatch]; see "Pops" in docs/reference/collections.md.
 func (q *PriorityQueue[P, K, V]) PopMin(ctx context.Context) (Outcome[Entry[P, K, V]], error) {
 	return q.pop(ctx, replica.PopMin)
 }

@@ -80,6 +80,11 @@ type PageRequest struct {
 	Skip, Limit int
 }
 
+// limit returns the maximum number of rows in a page.
+func (r *PageRequest) limit() int {
+	return min(cmp.Or(r.Limit, exchange.DefaultPageLimit), exchange.MaxPageLimit)
+}
+
 // encodePageRequest converts a request to an exchange.
 func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) {
 	if r.Limit < 0 || r.Skip < 0 {
@@ -89,7 +94,7 @@ func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) 
 	if err != nil {
 		return nil, errors.New("the cursor is malformed")
 	}
-	x := &exchange.ReadPage{Order: r.Order, State: r.State, Token: string(token), Skip: r.Skip, Limit: min(cmp.Or(r.Limit, exchange.DefaultPageLimit), exchange.MaxPageLimit)}
+	x := &exchange.ReadPage{Order: r.Order, State: r.State, Token: string(token), Skip: r.Skip, Limit: r.limit()}
 	if r.ListCursor != nil {
 		x.Token = *r.ListCursor
 	}
@@ -124,10 +129,48 @@ func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) 
 }
 
 // Pages implements Handle.
-func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position int, f *Fetched) bool, next func() bool) (p Page, err error) {
+func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position int, f *Fetched) bool, next func() bool) (Page, error) {
 	if err := cl.Prepare(ctx); err != nil {
-		return p, err
+		return Page{}, err
 	}
+	if cl.Kind.Rows == replica.KindTable && r.Limit >= 0 { // storedPages rejects other limits
+		if sorter := cl.Types.NewSorter(coding.Selection{From: r.From, After: r.After, To: r.To}); sorter != nil {
+			return cl.sortedPages(ctx, r, sorter, add, next)
+		}
+	}
+	return cl.storedPages(ctx, r, add, next)
+}
+
+// sortedPages is Pages for keys whose stored order is wrong. It reads the whole table. The result has the version at which that read
+// began, so that a watch from there misses no change.
+func (cl *Client) sortedPages(ctx context.Context, r PageRequest, sorter *coding.Sorter, add func(int, *Fetched) bool, next func() bool) (Page, error) {
+	start, err := cl.Describe(ctx, false)
+	if err != nil {
+		return Page{}, err
+	}
+	collect := func(_ int, f *Fetched) bool {
+		sorter.Add(f.Key, f)
+		return true
+	}
+	if _, err := cl.storedPages(ctx, PageRequest{Prefix: r.Prefix, All: true}, collect, func() bool { return true }); err != nil {
+		return Page{}, err
+	}
+	p := Page{Version: start.Version, Resume: start.Resume}
+	count, size := 0, 0
+	for row := range sorter.Rows() {
+		f := row.(*Fetched)
+		isFull := count >= r.limit() || size >= exchange.MaxPageBytes
+		p.More = isFull && !next()
+		if p.More || !add(count, f) {
+			break
+		}
+		count, size = count+1, size+len(f.Key)+len(f.Job.Value.Data)
+	}
+	return p, nil
+}
+
+// storedPages is Pages in the stored order.
+func (cl *Client) storedPages(ctx context.Context, r PageRequest, add func(int, *Fetched) bool, next func() bool) (p Page, err error) {
 	x, err := cl.encodePageRequest(&r)
 	if err != nil {
 		return p, fault.NotApplied(err)

@@ -30,6 +30,10 @@ type Types struct {
 	JSON bool
 	// DecodesEachRead is set if readers must not share a decoded value, so that an index has to hold encoded values.
 	DecodesEachRead bool
+	// OpaqueValues is set if the Go type of the values is opaque, and OpaqueRows if that of the keys, priorities or values is; see opaque.go.
+	OpaqueValues, OpaqueRows bool
+	// Indexable is set if keys with equal encodings are equal under ==, so that a Go map can find them.
+	Indexable bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
 	// changes if the collection has JSON values.
 	Current atomic.Pointer[Codecs]
@@ -66,6 +70,8 @@ type Codecs struct {
 	decode Decoder // value.decode
 	Row    replica.RowType
 	Digest uint64 // row.Digest()
+	// keyOrder returns nil if the stored order of the keys is right.
+	keyOrder func() *keyOrder
 }
 
 // Buffers holds scratch buffers for encoding and decoding.
@@ -95,6 +101,10 @@ func TypesOf(p Pair, priorityType string) (*Types, error) {
 	if t.hasMethods {
 		t.stubErrors = sync.OnceValue(func() []string { return stubErrors(valueType, description, make(map[reflect.Type]bool)) })
 	}
+	_, keys := t.key.description()
+	t.OpaqueValues = isOpaque(description)
+	t.OpaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
+	t.Indexable = !HasReferences(reflect.TypeOf(t.key.NewValue()).Elem())
 	err = t.setCodecs(t.key, t.Value, priorityType)
 	t.ownDigest = t.Digest()
 	return t, err
@@ -106,7 +116,9 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 		return fmt.Errorf("collections: keys: %w", err)
 	}
 	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
-	t.Current.Store(&Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest()})
+	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest()}
+	c.keyOrder = sync.OnceValue(func() *keyOrder { return t.newKeyOrder(c) })
+	t.Current.Store(c)
 	return nil
 }
 
@@ -286,18 +298,14 @@ func (t *Types) Equals(typ, data, encoded string) bool {
 	case typ == jsonvalue.Type && t.Converts():
 		a, errA := t.Reencode(typ, data)
 		b, errB := t.Reencode(typ, encoded) // in a repeated check, it is a stored value
-		return errA == nil && errB == nil && a == b
+		return errA == nil && (a == encoded || errB == nil && a == b)
 	case typ == jsonvalue.Type:
 		return jsonvalue.Equal(data, encoded) // stored JSON need not be in the canonical form
 	case c == nil || typ == c.Row.Value:
-		return data == encoded
+		return data == encoded || t.OpaqueValues && t.decodesTo(typ, data, encoded)
 	}
 	text, err := t.CheckValue(typ, data)
-	if err != nil || string(text) == encoded {
-		return err == nil
-	}
-	again, err := t.Reencode(typ, data)
-	return err == nil && again == encoded
+	return err == nil && (string(text) == encoded || t.decodesTo(typ, data, encoded))
 }
 
 // Reencode decodes a stored value into the handle's type, and encodes it again.

@@ -64,6 +64,8 @@ type Collection struct {
 	updates     updateBatcher
 
 	decoderPanics panics.Reporter
+	// undecodableAt is when a pop last found an element that the handle cannot decode, in Unix nanoseconds; see removal.go.
+	undecodableAt atomic.Int64
 }
 
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of

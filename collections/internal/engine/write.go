@@ -150,7 +150,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 		cmd.PreventEviction()
 	}
 	if cmd.Identity != nil && cmd.Identity.Item == nil { // such a failure must not be recorded
-		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
+		cmd.Identity.Tentative = c.Types.OpaqueValues || !c.Backend.ValuesHaveOneForm()
 		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
 	}
 	for given := cmd.Do; ; {
@@ -187,8 +187,8 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 }
 
 // adjustExpected handles a check that failed only because the stored value was written with another version of the
-// type, or is JSON in another form. It then sets expected to the encoding that the replica compares with, and returns
-// true.
+// type, or is JSON or an opaque value in another form. It then sets expected to the encoding that the replica compares with,
+// and returns true.
 func (c *Collection) adjustExpected(a *exchange.Reply, expected *replica.Text) bool {
 	if !a.OK || expected == nil || !c.Types.Equals(a.Type, a.Value.Data, string(*expected)) {
 		return false
@@ -311,16 +311,6 @@ func (c *Collection) PrepareRequest(ctx context.Context, r *Request) (replica.Op
 		}
 	}
 	return c.EncodeRequest(r)
-}
-
-// ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
-// element.
-func (c *Collection) ApplyRemoval(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
-	if err := c.settleTypes(ctx, nil, nil); err != nil {
-		return new(exchange.Reply), 0, err
-	}
-	op.Value = c.Types.GoType()
-	return c.ApplyIdentified(ctx, c.Command(op))
 }
 
 // WriteAll implements Handle.

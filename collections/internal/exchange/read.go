@@ -164,8 +164,9 @@ const (
 type ReadRow struct {
 	Selector RowSelector
 	Key      string
-	Index    uint64 // may be replica.Last
-	Stale    bool
+	// Index may be replica.Last. For RowMin and RowMax, it may be onlyReady.
+	Index uint64
+	Stale bool
 
 	Found   bool
 	Row     replica.JobRow
@@ -173,9 +174,30 @@ type ReadRow struct {
 	Version groups.Index
 	// Contended reports that callers are waiting to update the row.
 	Contended bool
-	// Since and History make a command on a list conditional on this state; see replica.Command.
+	// Since and History make a command on a list or a queue conditional on this state; see replica.Command.
 	Since, History uint64
 }
+
+// onlyReady makes a ReadRow skip the jobs that a pop skips. Members of v0.14 ignore it.
+const onlyReady = 1
+
+// ReadNext returns the read of the row that a Remove, a PopMin or a PopMax would remove.
+func ReadNext(op replica.Op, stale bool) *ReadRow {
+	switch op.Act {
+	case replica.PopMin:
+		return &ReadRow{Selector: RowMin, Index: onlyReady, Stale: stale}
+	case replica.PopMax:
+		return &ReadRow{Selector: RowMax, Index: onlyReady, Stale: stale}
+	default:
+		return &ReadRow{Selector: RowByIndex, Index: op.Index(), Stale: stale}
+	}
+}
+
+// OnlyReady reports whether the request for a queue is from [ReadNext].
+func (x *ReadRow) OnlyReady() bool { return x.Index == onlyReady }
+
+// Condition returns the replica.Command.Since for the state that was read. Members of v0.14 set Since only for a list.
+func (x *ReadRow) Condition() uint64 { return cmp.Or(x.Since, uint64(x.Version), 1) }
 
 func (*ReadRow) method() method { return methodRow }
 

@@ -168,11 +168,11 @@ func (c *replicaView) Get(a *coding.Lookup) bool {
 // indexMissRatio determines when an index is built: after more than rows/indexMissRatio reads without an index.
 const indexMissRatio = 16
 
-// recordIndexMiss counts a read by key that found no index, and starts building the index after enough misses. JSON
-// handles have no index, because different JSON strings can denote the same key.
+// recordIndexMiss counts a read by key that found no index, and starts building the index after enough misses. There is
+// no index if different Go values can denote the same key, as JSON strings and pointers can.
 func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 	t := c.indexed
-	if t.JSON || !c.Kind.Indexed || t.disabled.Load() {
+	if !t.Indexable || !c.Kind.Indexed || t.disabled.Load() {
 		return
 	}
 	full := a.Fits && t.misses.Add(1) > int64(a.RowCount/indexMissRatio)

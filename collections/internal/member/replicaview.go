@@ -233,6 +233,14 @@ func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
 // Scan implements Handle. It skips expired rows.
 func (c *replicaView) Scan(keys coding.KeyRange, yield func(*engine.Row) bool) {
 	f := c.frozen() // first, because a JSON handle learns its types during the replay
+	var bounds coding.Selection
+	if !keys.Prefix {
+		bounds = coding.Selection{From: keys.From, To: keys.To}
+	}
+	sorter := c.Types.NewSorter(bounds)
+	if sorter != nil && !keys.Prefix {
+		keys = coding.KeyRange{}
+	}
 	from, to, ok := c.Types.EncodeRange(keys)
 	if f == nil || !ok {
 		return
@@ -242,9 +250,14 @@ func (c *replicaView) Scan(keys coding.KeyRange, yield func(*engine.Row) bool) {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		if r := c.RowOf(f.Schema(), x.Key, "", x.Value); !yield(&r) {
+		if r := c.RowOf(f.Schema(), x.Key, "", x.Value); sorter != nil {
+			sorter.Add(x.Key, &r)
+		} else if !yield(&r) {
 			return
 		}
+	}
+	if sorter != nil {
+		sorter.Rows()(func(r any) bool { return yield(r.(*engine.Row)) })
 	}
 }
 

@@ -215,6 +215,9 @@ func serveRow(ctx context.Context, m *member, x *exchange.ReadRow) error {
 			}
 			x.Contended = data.WaitStatus(&replica.Command{If: []replica.Check{{Key: replica.Text(x.Key)}}}).First != 0
 		}
+		if m.Kind.Rows == replica.KindList || x.OnlyReady() {
+			x.Since, x.History = max(data.Since(data.Changed()), 1), data.History().Number()
+		}
 		x.Type, x.Version = data.Schema().Type(x.Row.Value.Type), groups.Index(data.Applied().Version)
 	}), consistencyOf(x.Stale))
 }
@@ -228,14 +231,15 @@ func findInList(x *exchange.ReadRow, data *replica.Replica) {
 	if x.Found {
 		x.Row.Value = data.List().Get(int(i))
 	}
-	x.Since, x.History = max(data.Since(data.Changed()), 1), data.History().Number()
 }
 
 func findJob(x *exchange.ReadRow, q *replica.Queue, now int64) {
-	switch x.Selector {
-	case exchange.RowMin:
+	switch {
+	case x.OnlyReady():
+		x.Row.Row, x.Found = q.NextReady(x.Selector == exchange.RowMax)
+	case x.Selector == exchange.RowMin:
 		x.Row.Row, x.Found = q.Min()
-	case exchange.RowMax:
+	case x.Selector == exchange.RowMax:
 		x.Row.Row, x.Found = q.Max()
 	default:
 		x.Row.Row, x.Found = q.Get(x.Key)

@@ -161,6 +161,21 @@ func FailedJobsOp(act Action, failedBy int64) Op { return Op{Act: act, With: uin
 // fails with [CheckFailed] unless the schedule is registered and the tick is due and later than its last tick.
 func TickOp(name string, tick int64) Op { return Op{Act: Tick, Key: Text(name), With: uint64(tick)} }
 
+// PutBackCommand returns a command that adds the element which a Remove, a PopMin or a PopMax has removed. typ is the [Command.Type]
+// of the element. In a queue, the command neither replaces nor evicts a row, and may exceed the capacity.
+func PutBackCommand(typ uint64, removal Op, removed *Result) Command {
+	if removal.Act == Remove {
+		return NewCommand(typ, ListOp(Insert, removal.Index(), Text(removed.Value.Data)))
+	}
+	c := NewCommand(typ, Op{Act: Enqueue, Key: Text(removed.Key), To: Text(removed.Priority), Value: Text(removed.Value.Data)})
+	c.If = []Check{{Key: Text(removed.Key)}}
+	c.Since = 1<<markShift - 1 // always holds, and makes Queue.precheck skip the command
+	return c
+}
+
+// Index returns the index of an operation on a list.
+func (o *Op) Index() uint64 { return o.At }
+
 // ClaimToken returns the token of an operation on a claimed job.
 func (o *Op) ClaimToken() uint64 { return o.With }
 

@@ -139,6 +139,14 @@ func (q *Queue) Min() (Row, bool) { return unpackRow(q.all().first("")) }
 // Max returns the oldest row of the highest priority.
 func (q *Queue) Max() (Row, bool) { return unpackRow(q.all().highest()) }
 
+// NextReady returns the row that a PopMin or, if highest is set, a PopMax would remove.
+func (q *Queue) NextReady(highest bool) (Row, bool) {
+	if highest {
+		return unpackRow(q.ready().highest())
+	}
+	return unpackRow(q.ready().first(""))
+}
+
 // Ascend returns the rows from the lowest priority to the highest.
 func (q *Queue) Ascend() iter.Seq[Row] { return unpackRows(q.all().ascend("")) }
 
@@ -157,11 +165,7 @@ func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
 			q.evict(r, op.key, res)
 		}
 	case PopMin, PopMax:
-		next := q.ready().first("")
-		if op.act == PopMax {
-			next = q.ready().highest()
-		}
-		if row, ok := unpackRow(next); ok && r.canRemove(row.Value, op, typ, res) {
+		if row, ok := q.NextReady(op.act == PopMax); ok && r.canRemove(row.Value, op, typ, res) {
 			q.noteRemoval(row.Key, res)
 			q.remove(r, row.Key, ChangeDeleted, res)
 			res.Key, res.Priority = row.Key, row.Priority

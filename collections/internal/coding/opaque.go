@@ -1,0 +1,57 @@
+package coding
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+)
+
+// A type is opaque if a part of it has binary methods or a registered codec, or is a protobuf message. Its description then tells
+// neither whether a program can decode a value, nor whether equal values have equal encodings.
+
+// isOpaque reports whether a description or a type string belongs to an opaque type.
+func isOpaque(typ string) bool {
+	return typ != jsonvalue.Description && (strings.Contains(typ, "binary(") || strings.Contains(typ, "proto("))
+}
+
+// CheckValueDecodes returns the error of [Types.DecodeValue].
+func (t *Types) CheckValueDecodes(typ, data string) error {
+	return t.DecodeValue(typ, data, t.Value.NewValue())
+}
+
+// CheckKeyDecodes returns the error of [Types.DecodeKey].
+func (t *Types) CheckKeyDecodes(key string) error { return t.DecodeKey(key, t.key.NewValue()) }
+
+// decodesTo reports whether the handle reads a stored value as the value that it has encoded.
+func (t *Types) decodesTo(typ, data, encoded string) (equal bool) {
+	_ = errorOrPanic(func() error { // a value that cannot be decoded equals no other value
+		stored, expected := t.Value.NewValue(), t.Value.NewValue()
+		if err := t.DecodeValue(typ, data, stored); err != nil {
+			return err
+		}
+		again, err := t.EncodeValue(stored)
+		if equal = err == nil && again == encoded; equal || !isPermutation(again, encoded) {
+			return err
+		}
+		// An encoder may write the entries of a map in any order. DeepEqual alone would not do, because a decoder may be a stub.
+		err = t.DecodeValue(t.Pin().Row.Value, encoded, expected)
+		equal = err == nil && reflect.DeepEqual(stored, expected)
+		return err
+	})
+	return equal
+}
+
+// isPermutation reports whether two strings have the same bytes in any order.
+func isPermutation(a, b string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	var excess [256]int
+	for i := range len(a) {
+		excess[a[i]]++
+		excess[b[i]]--
+	}
+	return !slices.ContainsFunc(excess[:], func(n int) bool { return n != 0 })
+}

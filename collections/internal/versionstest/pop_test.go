@@ -1,0 +1,199 @@
+package versionstest
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+)
+
+// envelope cannot decode the kinds that a later release has added. A JSON handle stands for that release.
+type envelope struct{ text string }
+
+// onDecode, if set, is called with each envelope that is decoded.
+var onDecode atomic.Pointer[func(string)]
+
+func (e envelope) MarshalBinary() ([]byte, error) { return []byte(e.text), nil }
+
+func (e *envelope) UnmarshalBinary(b []byte) error {
+	if f := onDecode.Load(); f != nil {
+		(*f)(string(b))
+	}
+	if strings.HasPrefix(string(b), "new") {
+		return errors.New("unknown kind")
+	}
+	e.text = string(b)
+	return nil
+}
+
+func envelopeJSON(text string) collections.JSON {
+	return collections.JSON(`"` + base64.StdEncoding.EncodeToString([]byte(text)) + `"`)
+}
+
+// poppable is a queue or a list of envelopes.
+type poppable struct {
+	// pop belongs to the old program. The other functions belong to the new one.
+	pop func(context.Context) (string, error)
+	// push adds the element that is popped next.
+	push func(text string)
+	len  func() int
+}
+
+// eachPop runs f with each kind of pop, on a replica and on a client.
+func eachPop(t *testing.T, f func(*testing.T, *lab, poppable)) {
+	type text = collections.JSON
+	type entry = collections.Outcome[collections.Entry[int, string, *envelope]]
+	for _, role := range []string{"replica", "client"} {
+		for name, sign := range map[string]int64{"PopMin": -1, "PopMax": 1} {
+			simulate(t, role+" "+name, func(t *testing.T, l *lab) {
+				q := must(collections.NewPriorityQueue[int, string, *envelope](l.Node(0), "q"))
+				must(q.Clear(l.ctx))
+				pops := map[string]func(context.Context) (entry, error){"PopMin": q.PopMin, "PopMax": q.PopMax}
+				if role == "client" {
+					c := must(collections.NewPriorityQueueClient[int, string, *envelope](l.Node(1), "q"))
+					pops = map[string]func(context.Context) (entry, error){"PopMin": c.PopMin, "PopMax": c.PopMax}
+				}
+				later := must(collections.NewPriorityQueue[text, text, text](l.Node(0), "q"))
+				must(later.Enqueue(l.ctx, collections.JobSpec[text, text, text]{Priority: text(fmt.Sprint(sign << 30)), Key: `"delayed"`, Value: envelopeJSON("new delayed"), Delay: time.Hour}))
+				var n atomic.Int64
+				f(t, l, poppable{
+					pop: func(ctx context.Context) (string, error) {
+						out, err := pops[name](ctx)
+						return textOf(out.OK, out.Value.Value), err
+					},
+					push: func(s string) {
+						priority := sign * n.Add(1)
+						must(later.Push(l.ctx, text(fmt.Sprint(priority)), text(`"`+s+`"`), envelopeJSON(s)))
+					},
+					len: func() int { check(later.Strong(l.ctx)); return later.Len() - 1 },
+				})
+			})
+		}
+		simulate(t, role+" PopFront", func(t *testing.T, l *lab) {
+			v := must(collections.NewVec[*envelope](l.Node(0), "v"))
+			must(v.Clear(l.ctx))
+			pop := v.PopFront
+			if role == "client" {
+				pop = must(collections.NewVecClient[*envelope](l.Node(1), "v")).PopFront
+			}
+			later := must(collections.NewVec[text](l.Node(0), "v"))
+			f(t, l, poppable{
+				pop: func(ctx context.Context) (string, error) {
+					out, err := pop(ctx)
+					return textOf(out.OK, out.Value), err
+				},
+				push: func(s string) {
+					must(later.PushFront(l.ctx, envelopeJSON(s)))
+				},
+				len: func() int { check(later.Strong(l.ctx)); return later.Len() },
+			})
+		})
+	}
+}
+
+func textOf(ok bool, e *envelope) string {
+	switch {
+	case !ok:
+		return ""
+	case e == nil:
+		return "lost"
+	}
+	return e.text
+}
+
+func (l *lab) expectUndecodable(p poppable, length int) {
+	l.t.Helper()
+	got, err := p.pop(l.ctx)
+	if got != "" || !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) || p.len() != length {
+		l.t.Errorf("the pop returns %q and %v, and leaves %d elements, want %d", got, err, p.len(), length)
+	}
+}
+
+func TestPopKeepsWhatItCannotDecode(t *testing.T) {
+	eachPop(t, func(t *testing.T, l *lab, p poppable) {
+		p.push("new")
+		p.push("old")
+		keyed := collections.WithIdempotencyKey(l.ctx, "k")
+		for range 2 {
+			if got, err := p.pop(keyed); got != "old" || err != nil {
+				t.Errorf("the pop returns %q and %v", got, err)
+			}
+		}
+		l.expectUndecodable(p, 1)
+	})
+}
+
+func TestPopInTransactionKeepsWhatItCannotDecode(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		v := must(collections.NewVec[*envelope](l.Node(0), "v"))
+		must(v.Clear(l.ctx))
+		must(must(collections.NewVec[collections.JSON](l.Node(0), "v")).PushBack(l.ctx, envelopeJSON("new")))
+		_, err := v.Tx(l.ctx, func(ctx context.Context, tx *collections.Vec[*envelope]) error {
+			_, _ = tx.PopBack(ctx)
+			return nil
+		})
+		if !errors.Is(err, collections.ErrTypeMismatch) || v.Len() != 1 {
+			t.Errorf("Tx returns %v, and leaves %d elements", err, v.Len())
+		}
+	})
+}
+
+// Another write precedes each attempt of the pop. One of them makes an undecodable element the next.
+func TestPopDuringWrites(t *testing.T) {
+	for _, race := range []int{1, 4, 0} {
+		t.Run(fmt.Sprint(race), func(t *testing.T) {
+			eachPop(t, func(t *testing.T, l *lab, p poppable) {
+				p.push("old")
+				pushes := 0
+				onDecode.Store(new(func(text string) {
+					if strings.HasPrefix(text, "old") && pushes < 100 {
+						pushes++
+						p.push(fmt.Sprint(map[bool]string{true: "new", false: "old"}[pushes == race], pushes))
+					}
+				}))
+				defer onDecode.Store(nil)
+				if race != 0 {
+					l.expectUndecodable(p, race+1)
+					l.expectUndecodable(p, race+1)
+				} else if got, err := p.pop(l.ctx); !strings.HasPrefix(got, "old") || err != nil || pushes > 10 {
+					t.Errorf("the pop returns %q and %v after %d writes", got, err, pushes)
+				}
+			})
+		})
+	}
+}
+
+func TestConcurrentPops(t *testing.T) {
+	eachPop(t, func(t *testing.T, l *lab, p poppable) {
+		p.push("new")
+		for i := range 40 {
+			p.push(fmt.Sprint("old", i))
+		}
+		var mu sync.Mutex
+		var popped []string
+		var wg sync.WaitGroup
+		for range 8 {
+			wg.Go(func() {
+				for got, _ := p.pop(l.ctx); got != ""; got, _ = p.pop(l.ctx) {
+					mu.Lock()
+					popped = append(popped, got)
+					mu.Unlock()
+				}
+			})
+		}
+		wg.Wait()
+		slices.Sort(popped)
+		if len(popped) != 40 || len(slices.Compact(popped)) != 40 {
+			t.Errorf("the pops return %q", popped)
+		}
+		l.expectUndecodable(p, 1)
+	})
+}
