@@ -20,9 +20,9 @@ func (cl *Client) Changes(ctx context.Context, from groups.Index, follow bool, y
 
 // WatchKeys implements engine.Handle.
 func (cl *Client) WatchKeys(ctx context.Context, key any, prefix bool, from groups.Index, yield func(*engine.Event) bool) {
-	for cl.Types.Current.Load() == nil { // a JSON handle needs the schema to encode the key
+	for cl.Types.KeysUnknown() {
 		_ = cl.Prepare(ctx) // Connection and When report the causes of errors
-		if cl.Types.Current.Load() == nil && !cl.Sleep(ctx, engine.PollInterval) {
+		if cl.Types.KeysUnknown() && !cl.Sleep(ctx, engine.PollInterval) {
 			return
 		}
 	}

@@ -63,6 +63,9 @@ type coder interface {
 	// resolve returns a decoder for values written with another version of the type; see codec.Resolve.
 	resolve(description string) (decode func(src []byte, v any) error, err error)
 
+	// former returns the coder for data that is stored with a description; see codec.Former.
+	former(description string) coder
+
 	// NewValue returns a pointer to a new zero value.
 	NewValue() any
 }
@@ -82,6 +85,10 @@ func (c coderOf[T]) decode(src []byte, v any) error { return c.codec.Decode(src,
 func (c coderOf[T]) resolve(description string) (func(src []byte, v any) error, error) {
 	d, err := codec.Resolve(c.codec, description)
 	return func(src []byte, v any) error { return d.Decode(src, v.(*T)) }, err
+}
+
+func (c coderOf[T]) former(description string) coder {
+	return coderOf[T]{codec.Former(c.codec, description)}
 }
 
 func (coderOf[T]) NewValue() any { return new(T) }

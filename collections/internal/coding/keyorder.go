@@ -53,7 +53,8 @@ func (t *Types) newKeyOrder(c *Codecs) *keyOrder {
 		typ: reflect.TypeOf(c.Key.NewValue()).Elem(), description: c.Row.Key,
 		encode: func(v any) ([]byte, error) { return t.Pair.appendBound(nil, c.Key, c.order, v) },
 	}
-	if o.parts = o.split(o.typ, nil); !slices.ContainsFunc(o.parts, keyPart.hasOwnOrder) {
+	o.parts = o.split(o.typ, nil)
+	if !slices.ContainsFunc(o.parts, keyPart.hasOwnOrder) {
 		return nil
 	}
 	return o

@@ -32,7 +32,8 @@ func (t *Types) decodesTo(typ, data, encoded string) (equal bool) {
 			return err
 		}
 		again, err := t.EncodeValue(stored)
-		if equal = err == nil && again == encoded; equal || !isPermutation(again, encoded) {
+		equal = err == nil && again == encoded
+		if equal || !isPermutation(again, encoded) {
 			return err
 		}
 		// An encoder may write the entries of a map in any order. DeepEqual alone would not do, because a decoder may be a stub.

@@ -26,6 +26,8 @@ type Types struct {
 	Pair Pair
 	// key and Value are the coders for the Go types in pair.
 	key, Value coder
+	// priority is the coder for the Go type of a queue's priorities. It is nil for other kinds.
+	priority coder
 	// JSON reports whether the handle uses JSON.
 	JSON bool
 	// DecodesEachRead is set if readers must not share a decoded value, so that an index has to hold encoded values.
@@ -35,11 +37,13 @@ type Types struct {
 	// Indexable is set if keys with equal encodings are equal under ==, so that a Go map can find them.
 	Indexable bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
-	// changes if the collection has JSON values.
+	// changes if the collection has JSON values or predates a registered codec.
 	Current atomic.Pointer[Codecs]
-	// ownDigest is the digest of the Go types. It is zero for JSON.
-	ownDigest uint64
-	// hasMethods is set if a part of the Go type of the values has binary methods.
+	// Registered is set if a Go type contains a type with a registered codec, and registeredKeys if that of the keys does.
+	Registered, registeredKeys bool
+	// examined identifies the latest schema that adoptFormer has seen. It is nil before the first one.
+	examined atomic.Pointer[schemaVersion]
+	// hasMethods is set if a part of the Go type of the values has binary methods or a registered codec.
 	hasMethods bool
 	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
 	stubErrors func() []string
@@ -72,15 +76,19 @@ type Codecs struct {
 	Digest uint64 // row.Digest()
 	// keyOrder returns nil if the stored order of the keys is right.
 	keyOrder func() *keyOrder
+	// previous holds the codecs that a handle with Go types has used before, or is nil.
+	previous *Codecs
 }
 
 // Buffers holds scratch buffers for encoding and decoding.
 var Buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// TypesOf returns the types for a pair. priorityType is the type string of a queue's priorities, and is empty for other
-// kinds.
-func TypesOf(p Pair, priorityType string) (*Types, error) {
-	t := &Types{Pair: p, decoders: make(map[string]Decoder)}
+// TypesOf returns the types for a pair. The keys of priorities are the priorities of a queue. It is nil for other kinds.
+func TypesOf(p Pair, priorities *Types) (*Types, error) {
+	t, priorityType := &Types{Pair: p, decoders: make(map[string]Decoder)}, ""
+	if priorities != nil && !priorities.JSON {
+		t.priority, priorityType = priorities.key, priorities.Current.Load().Row.Key
+	}
 	var err error
 	if t.key, err = p.keyCoder(); err != nil {
 		return nil, fmt.Errorf("collections: keys: %w", err)
@@ -104,10 +112,12 @@ func TypesOf(p Pair, priorityType string) (*Types, error) {
 	_, keys := t.key.description()
 	t.OpaqueValues = isOpaque(description)
 	t.OpaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
-	t.Indexable = !HasReferences(reflect.TypeOf(t.key.NewValue()).Elem())
-	err = t.setCodecs(t.key, t.Value, priorityType)
-	t.ownDigest = t.Digest()
-	return t, err
+	t.registeredKeys = isRegistered(keys)
+	t.Registered = t.registeredKeys || isRegistered(description) || isRegistered(priorityType)
+	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
+	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct // such as a cached hash or a time zone
+	t.Indexable = !HasReferences(keyType) && !mayOmitFields
+	return t, t.setCodecs(t.key, t.Value, priorityType)
 }
 
 func (t *Types) setCodecs(key, value coder, priorityType string) error {
@@ -118,6 +128,9 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
 	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest()}
 	c.keyOrder = sync.OnceValue(func() *keyOrder { return t.newKeyOrder(c) })
+	if !t.JSON {
+		c.previous = t.Current.Load()
+	}
 	t.Current.Store(c)
 	return nil
 }
@@ -180,8 +193,8 @@ func (t *Types) Encode(k, v any) (key, value string, err error) {
 	return both[:end], both[end:], nil
 }
 
-// CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only binary methods can reject
-// their own output. It ignores the errors of a method that decodes nothing.
+// CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only binary methods and registered
+// codecs can reject their own output. It ignores the errors of a method that decodes nothing.
 func CheckDecodes[T string | []byte](t *Types, encoded T) error {
 	if !t.hasMethods {
 		return nil
@@ -366,9 +379,12 @@ func (t *Types) CheckSchema(s *replica.Schema) error {
 	return nil
 }
 
-// AdoptSchema makes a JSON handle use the latest types of the schema, and another handle use JSON values if the
-// schema has them. It does not change pinned types.
+// AdoptSchema makes a JSON handle use the latest types of the schema, and another handle use JSON values or a former
+// encoding if the schema has them. It does not change pinned types.
 func (t *Types) AdoptSchema(s *replica.Schema) {
+	if t.Registered && s.Declared() {
+		t.adoptFormer(s)
+	}
 	if !t.JSON && HasJSONValues(s) {
 		t.adoptJSONValues()
 	}

@@ -126,16 +126,12 @@ func (c *Collection) OpenError(err error) error {
 
 // handleTypes returns the types for the arguments of New. priorities is nil if priorityPair is.
 func handleTypes(pair, priorityPair coding.Pair) (t, priorities *coding.Types, err error) {
-	priorityType := ""
 	if priorityPair != nil {
-		if priorities, err = coding.TypesOf(priorityPair, ""); err != nil {
+		if priorities, err = coding.TypesOf(priorityPair, nil); err != nil {
 			return nil, nil, err
 		}
-		if own := priorities.Current.Load(); own != nil {
-			priorityType = own.Row.Key
-		}
 	}
-	t, err = coding.TypesOf(pair, priorityType)
+	t, err = coding.TypesOf(pair, priorities)
 	return t, priorities, err
 }
 
@@ -144,10 +140,14 @@ func (c *Collection) Background(f func()) bool { return c.Tasks.TryGo(f) }
 
 // PrepareWrite must be called before a write encodes anything.
 func (c *Collection) PrepareWrite(ctx context.Context) error {
-	if c.Declared.Load() {
+	switch {
+	case c.Declared.Load():
 		return nil
+	case c.Types.Registered: // the collection may turn out to have a former encoding
+		return c.EnsureDeclared(ctx)
+	default:
+		return c.Backend.PrepareUndeclared(ctx)
 	}
-	return c.Backend.PrepareUndeclared(ctx)
 }
 
 // SkipsEmptyWrite reports whether a write without operations needs no PrepareWrite, which can wait for a quorum. It sends no command
@@ -193,7 +193,7 @@ func (c *Collection) EnsureDeclared(ctx context.Context) error {
 	if c.Declared.Load() {
 		return nil
 	}
-	if err := c.PrepareWrite(ctx); err != nil {
+	if err := c.Backend.PrepareUndeclared(ctx); err != nil {
 		return err
 	}
 	schema := c.Backend.Schema()
@@ -231,7 +231,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	switch problem {
 	case replica.TypeMismatch:
 		err := c.CheckSchema()
-		if err == nil && c.Types.Current.Load() != own { // the handle has adopted JSON values
+		if err == nil && c.Types.Current.Load() != own { // the handle has adopted JSON values or a former encoding
 			return c.EnsureDeclared(ctx)
 		}
 		return fault.NotApplied(cmp.Or(err, fault.ErrTypeMismatch))

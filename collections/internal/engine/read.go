@@ -116,16 +116,16 @@ func (c *Collection) NoteOwnReplacement(ctx context.Context, cmd *replica.Comman
 	}
 }
 
-// AdoptPriorityType sets the priority type of a JSON handle from the schema.
+// AdoptPriorityType sets the priority type of a JSON handle, or the former encoding of a registered one, from the schema.
 func (c *Collection) AdoptPriorityType(s *replica.Schema) {
-	if c.PriorityTypes != nil && c.PriorityTypes.Current.Load() == nil && s.Declared() {
+	if c.PriorityTypes != nil && c.PriorityTypes.KeysUnknown() && s.Declared() {
 		c.PriorityTypes.AdoptSchema(&replica.Schema{Key: s.Priority, Types: s.Types[:1]})
 	}
 }
 
 // settlePriorityType is AdoptPriorityType with the backend's schema.
 func (c *Collection) settlePriorityType() {
-	if c.PriorityTypes.Current.Load() == nil {
+	if c.PriorityTypes.KeysUnknown() {
 		c.AdoptPriorityType(new(c.Backend.Schema()))
 	}
 }

@@ -107,6 +107,7 @@ func (c *Collection) decodeError(res *exchange.Reply) (err error) {
 	p := panics.Catch(func() {
 		err = c.Types.CheckValueDecodes(res.Type, res.Value.Data)
 		if err == nil && c.Kind.Prioritized {
+			c.settlePriorityType()
 			err = errors.Join(c.Types.CheckKeyDecodes(res.Key), c.PriorityTypes.CheckKeyDecodes(res.Priority))
 		}
 	})

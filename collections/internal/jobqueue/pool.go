@@ -227,6 +227,9 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		}
 		return time.Minute, nil
 	}
+	if err := c.PrepareWrite(ctx); err != nil {
+		return 0, err
+	}
 	for i, tick := range ticks {
 		ops, err := s.claimer.appendEnqueues([]replica.Op{replica.TickOp(s.Name, tick.UnixNano())}, s.build(tick))
 		if err != nil {

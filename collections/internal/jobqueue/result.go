@@ -138,8 +138,8 @@ func (c *Claimer) JobStatus(ctx context.Context, key any, wait bool) (exchange.J
 
 func (c *Claimer) readJobStatus(ctx context.Context, key any, wait bool) (exchange.JobStatus, error) {
 	unknown := exchange.JobStatus{State: exchange.JobUnknown}
-	if c.Collection.Types.Current.Load() == nil {
-		if err := c.Collection.Backend.Strong(ctx); err != nil || c.Collection.Types.Current.Load() == nil { // a queue without types is empty
+	if c.Collection.Types.KeysUnknown() {
+		if err := c.Collection.Backend.Strong(ctx); err != nil || c.Collection.Types.KeysUnknown() { // a queue without types is empty
 			return unknown, err
 		}
 	}

@@ -17,7 +17,7 @@ func TestOpenDuringLastClose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	types, err := coding.TypesOf(coding.PairOf[int, int, string]{}, "")
+	types, err := coding.TypesOf(coding.PairOf[int, int, string]{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

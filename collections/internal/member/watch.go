@@ -21,10 +21,10 @@ func (c *replicaView) Watch(ctx context.Context, from groups.Index, yield func(*
 
 // WatchKeys implements engine.Handle.
 func (c *replicaView) WatchKeys(ctx context.Context, key any, prefix bool, from groups.Index, yield func(*engine.Event) bool) {
-	for c.Types.Current.Load() == nil { // a JSON handle needs the schema to encode the key
+	for c.Types.KeysUnknown() {
 		committed := c.group.When().Committed()
 		c.Types.AdoptSchema(new(c.Schema()))
-		if c.Types.Current.Load() == nil && !awaitChange(ctx, committed, false) {
+		if c.Types.KeysUnknown() && !awaitChange(ctx, committed, false) {
 			return
 		}
 	}

@@ -1,0 +1,59 @@
+package coding
+
+import (
+	"strings"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// A collection keeps the encoding with which its types were declared. A handle whose program has since registered a codec for one of
+// them adopts that former encoding from the schema; see codec.Former.
+
+// isRegistered reports whether a description or a type string contains a type with a registered codec.
+func isRegistered(typ string) bool { return strings.Contains(typ, " as ") && isOpaque(typ) }
+
+// KeysUnknown reports whether the handle needs a schema before it can encode a key.
+func (t *Types) KeysUnknown() bool {
+	return t.Current.Load() == nil || t.registeredKeys && t.examined.Load() == nil
+}
+
+// schemaVersion identifies the types of a schema, which only adds versions of the value type.
+type schemaVersion struct {
+	latest replica.RowType
+	count  int
+}
+
+// adoptFormer drops the registrations that a declared schema predates, unless the types are pinned.
+func (t *Types) adoptFormer(s *replica.Schema) {
+	version := schemaVersion{replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}, len(s.Types)}
+	if last := t.examined.Load(); last != nil && *last == version { // a member calls this after each command
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	defer t.examined.Store(new(version))
+	if t.Pinned.Load() || t.CheckSchema(s) == nil {
+		return
+	}
+	c := t.Current.Load()
+	key, value, priorityType := formerCoder(t.key, s.Key), c.Value, c.Row.Priority
+	if !HasJSONValues(s) {
+		value = formerCoder(t.Value, s.Types...)
+	}
+	if t.priority != nil {
+		priorityType = replica.TypeString(formerCoder(t.priority, s.Priority).description())
+	}
+	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
+	if row != c.Row {
+		_ = t.setCodecs(key, value, priorityType) // CheckSchema reports the mismatch
+	}
+}
+
+// formerCoder returns the coder for data that is stored with some type strings.
+func formerCoder(c coder, stored ...string) coder {
+	for _, typ := range stored {
+		_, description := replica.SplitType(typ)
+		c = c.former(description)
+	}
+	return c
+}
