@@ -59,9 +59,11 @@ func messageName(t reflect.Type) (name string, ok bool, err error) {
 
 var errNoDescriptor = errors.New("a protobuf message without generated code")
 
+const protoFormatName = "proto/1"
+
 // protoFormat returns the format for the pointer type t, whose messages have the given full name.
 func protoFormat(t reflect.Type, name string, cfg config) *external {
-	return &external{"proto/1", leafProgram(&shape{kind: kProto, typ: t.Elem(), name: name}, cfg), appendMessage, decodeMessage}
+	return &external{protoFormatName, leafProgram(&shape{kind: kProto, typ: t.Elem(), name: name}, cfg), appendMessage, decodeMessage}
 }
 
 // appendMessage appends the encoding of a message. v points to the message pointer.

@@ -28,6 +28,8 @@ type messageField struct {
 	of *message
 	// count is oneMessage, messageList or messageMap if of is set.
 	count byte
+	// inOneof is set for an alternative of a oneof. It is not part of a description.
+	inOneof bool
 }
 
 // These characters say in a description how many messages a field holds.
@@ -60,7 +62,8 @@ func messageOf(d protoreflect.MessageDescriptor, all map[string]*message) *messa
 	})
 	for _, d := range fields {
 		f := messageField{name: string(d.Name()), count: oneMessage}
-		if d.Kind() == protoreflect.MessageKind {
+		f.inOneof = d.ContainingOneof() != nil && !d.ContainingOneof().IsSynthetic()
+		if d.Message() != nil {
 			f.of = messageOf(d.Message(), all)
 		}
 		if d.IsMap() {

@@ -30,8 +30,8 @@ func TestStrictDescriptions(t *testing.T) {
 		codec.Description(strictOf[[]netip.Addr]()):       "[]binary(netip.Addr)",
 		codec.Description(strictOf[picky]()):              "binary(codec_test.picky) !=",
 		codec.Description(strictOf[*picky]()):             "?binary(codec_test.picky) !",
-		codec.Description(strictOf[*prototest.BidV1]()):   "proto(test.Bid) != test.Bid{1,2,4:test.Bid,5*test.Bid}",
-		codec.Description(strictOf[[]*prototest.BidV2]()): "[]?proto(test.Bid) ! test.Bid{1,2,3,4:test.Bid,5*test.Bid,6}",
+		codec.Description(strictOf[*prototest.BidV1]()):   "proto(test.Bid) != test.Bid{1,2,4:test.Bid,5*test.Bid,7@test.Bid.ByVenueEntry,8} test.Bid.ByVenueEntry{1,2:test.Bid}",
+		codec.Description(strictOf[[]*prototest.BidV2]()): "[]?proto(test.Bid) ! test.Bid{1,2,3,4:test.Bid,5*test.Bid,6,7@test.Bid.ByVenueEntry,8} test.Bid.ByVenueEntry{1,2:test.Bid}",
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -6,6 +6,8 @@
 //		int64 refund = 3; // new in version 2
 //		Bid parent = 4;
 //		repeated Bid legs = 5;
+//		map<string, Bid> by_venue = 7;
+//		bytes memo = 8;
 //	}
 package prototest
 
@@ -21,21 +23,25 @@ import (
 
 // BidV1 is the first version of the message.
 type BidV1 struct {
-	Side             Side     `protobuf_oneof:"side"`
-	Amount           int64    `protobuf:"varint,2,opt,name=amount,proto3"`
-	Parent           *BidV1   `protobuf:"bytes,4,opt,name=parent,proto3"`
-	Legs             []*BidV1 `protobuf:"bytes,5,rep,name=legs,proto3"`
-	XXX_unrecognized []byte   //lint:ignore ST1003 The protobuf runtime looks for this name.
+	Side             Side              `protobuf_oneof:"side"`
+	Amount           int64             `protobuf:"varint,2,opt,name=amount,proto3"`
+	Parent           *BidV1            `protobuf:"bytes,4,opt,name=parent,proto3"`
+	Legs             []*BidV1          `protobuf:"bytes,5,rep,name=legs,proto3"`
+	ByVenue          map[string]*BidV1 `protobuf:"bytes,7,rep,name=by_venue,proto3" protobuf_key:"bytes,1,opt,name=key,proto3" protobuf_val:"bytes,2,opt,name=value,proto3"`
+	Memo             []byte            `protobuf:"bytes,8,opt,name=memo,proto3"`
+	XXX_unrecognized []byte            //lint:ignore ST1003 The protobuf runtime looks for this name.
 }
 
 // BidV2 is the second version of the message.
 type BidV2 struct {
-	Side             Side     `protobuf_oneof:"side"`
-	Amount           int64    `protobuf:"varint,2,opt,name=amount,proto3"`
-	Refund           int64    `protobuf:"varint,3,opt,name=refund,proto3"`
-	Parent           *BidV2   `protobuf:"bytes,4,opt,name=parent,proto3"`
-	Legs             []*BidV2 `protobuf:"bytes,5,rep,name=legs,proto3"`
-	XXX_unrecognized []byte   //lint:ignore ST1003 The protobuf runtime looks for this name.
+	Side             Side              `protobuf_oneof:"side"`
+	Amount           int64             `protobuf:"varint,2,opt,name=amount,proto3"`
+	Refund           int64             `protobuf:"varint,3,opt,name=refund,proto3"`
+	Parent           *BidV2            `protobuf:"bytes,4,opt,name=parent,proto3"`
+	Legs             []*BidV2          `protobuf:"bytes,5,rep,name=legs,proto3"`
+	ByVenue          map[string]*BidV2 `protobuf:"bytes,7,rep,name=by_venue,proto3" protobuf_key:"bytes,1,opt,name=key,proto3" protobuf_val:"bytes,2,opt,name=value,proto3"`
+	Memo             []byte            `protobuf:"bytes,8,opt,name=memo,proto3"`
+	XXX_unrecognized []byte            //lint:ignore ST1003 The protobuf runtime looks for this name.
 }
 
 // Side is a [*Buy] or, in version 2, a [*Sell].
@@ -82,6 +88,14 @@ func infoOf(t reflect.Type, isV2 bool) *protoimpl.MessageInfo {
 	add("amount", 2, integer)
 	add("parent", 4, message)
 	add("legs", 5, message).Label = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
+	add("memo", 8, descriptorpb.FieldDescriptorProto_TYPE_BYTES)
+	bid := m
+	m = &descriptorpb.DescriptorProto{Name: proto.String("ByVenueEntry"), Options: &descriptorpb.MessageOptions{MapEntry: proto.Bool(true)}}
+	add("key", 1, descriptorpb.FieldDescriptorProto_TYPE_STRING)
+	add("value", 2, message)
+	bid.NestedType, m = append(bid.NestedType, m), bid
+	byVenue := add("by_venue", 7, message)
+	byVenue.Label, byVenue.TypeName = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum(), proto.String(".test.Bid.ByVenueEntry")
 	file, err := protodesc.NewFile(&descriptorpb.FileDescriptorProto{Name: proto.String("bid.proto"), Package: proto.String("test"),
 		Syntax: proto.String("proto3"), MessageType: []*descriptorpb.DescriptorProto{m}}, nil)
 	if err != nil {
