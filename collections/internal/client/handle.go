@@ -129,6 +129,11 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 			cl.DecodeResult(new(x.Result()), value)
 			return engine.Outcome{Version: x.Version}, nil
 		}
+		if cmd.Do[0].Act == replica.Replace && cl.Types.HasMessages() {
+			if cmd.Do[0].Value, err = cl.Types.Preserve(x.Type, x.Row.Value.Data, op.Value); err != nil {
+				return engine.Outcome{}, err
+			}
+		}
 		if res, version, err := cl.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			if isStep {
 				cl.DecodeResult(res, value)

@@ -78,6 +78,8 @@ type Codecs struct {
 	keyOrder func() *keyOrder
 	// previous holds the codecs that a handle with Go types has used before, or is nil.
 	previous *Codecs
+	// messages is nil unless the values contain protobuf messages.
+	messages *codec.MessageMerger
 }
 
 // Buffers holds scratch buffers for encoding and decoding.
@@ -126,7 +128,7 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 		return fmt.Errorf("collections: keys: %w", err)
 	}
 	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
-	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest()}
+	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest(), messages: messageMergerOf(value)}
 	c.keyOrder = sync.OnceValue(func() *keyOrder { return t.newKeyOrder(c) })
 	if !t.JSON {
 		c.previous = t.Current.Load()
@@ -186,6 +188,9 @@ func (t *Types) Encode(k, v any) (key, value string, err error) {
 	if v != nil {
 		if b, err = c.Value.Append(b, v); err != nil {
 			return "", "", err
+		}
+		if c.messages != nil {
+			c.messages.PreferKnown(b[from+end:])
 		}
 	}
 	*buf = b

@@ -170,10 +170,13 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 	if before := c.BeforeWrite.Load(); before != nil {
 		applied = (*before)(cmd.Do)
 	}
-	if err == nil {
-		res, version, err = executeTracked(ctx, c, cmd)
-	} else {
+	switch {
+	case err != nil:
 		res = new(exchange.Reply)
+	case c.Types.HasMessages():
+		res, version, err = c.executeOverwrite(ctx, cmd)
+	default:
+		res, version, err = executeTracked(ctx, c, cmd)
 	}
 	if applied != nil && err == nil && res.Problem == replica.None && !res.Replayed {
 		applied()

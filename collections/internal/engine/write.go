@@ -76,6 +76,8 @@ func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, 
 		return c.add(ctx, op, value)
 	case op.Act == replica.Remove:
 		res, version, err = c.ApplyRemoval(ctx, op)
+	case op.Act == replica.Put && c.Types.HasMessages() && !c.InTxn && c.TxnOf(ctx) == nil && !HasWriteID(ctx):
+		res, version, err = c.putMessage(ctx, op)
 	default:
 		res, version, err = c.ApplyIdentified(ctx, c.Command(op))
 	}
@@ -153,7 +155,13 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 		cmd.Identity.Tentative = c.Types.OpaqueValues || !c.Backend.ValuesHaveOneForm()
 		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
 	}
-	for given := cmd.Do; ; {
+	given := cmd.Do
+	if c.Types.HasMessages() {
+		if cmd.Do, err = c.preserveExpected(&cmd); err != nil {
+			return new(exchange.Reply), 0, err
+		}
+	}
+	for {
 		res, version, err := c.Apply(ctx, cmd)
 		if err != nil || res.Problem != replica.CheckFailed || res.Replayed && !cmd.Identity.IsCallerSlot() {
 			return res, version, err
@@ -170,7 +178,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 		case adjusted:
 			cmd.Do = slices.Clone(cmd.Do)
 			for i, op := range given {
-				if string(op.Key) != res.Key || op.Value == "" {
+				if string(op.Key) != res.Key || !op.Act.ReplacesValue() {
 					continue
 				}
 				if cmd.Do[i].Value, err = c.Types.Preserve(res.Type, res.Value.Data, op.Value); err != nil {

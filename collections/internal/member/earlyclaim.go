@@ -95,7 +95,8 @@ func (s *earlyClaims) finish(claim *earlyClaim) {
 
 // mayIncludeClaim reports whether a command only adds one ready job, and leaves room for a claim in its call.
 func mayIncludeClaim(cmd *replica.Command) bool {
-	if len(cmd.Do) != 1 || (len(cmd.If) > 0 && !cmd.Do[0].IsUnique()) { // a unique job has a check with only its key
+	checksOnlyKey := len(cmd.If) == 1 && cmd.If[0].Value == nil // as for a unique job, or for a value with protobuf messages
+	if len(cmd.Do) != 1 || (len(cmd.If) > 0 && !checksOnlyKey) {
 		return false
 	}
 	op := &cmd.Do[0]

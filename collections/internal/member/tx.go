@@ -62,6 +62,8 @@ type txn struct {
 	// downgrade is set if some member does not support replica.Command.V3.
 	downgrade bool
 	writes    []replica.Op
+	// messages is nil unless the values contain protobuf messages.
+	messages *txnMessages
 	// err is the reason why the transaction cannot commit, or nil.
 	err error
 	// onCommit holds functions to call after the commit.
@@ -191,6 +193,10 @@ func (c *member) beginTx() (t *txn) {
 		Backend: t, InTxn: true, Name: c.Name, Kind: c.Kind, Types: c.Types, PriorityTypes: c.PriorityTypes, Local: &c.instance.Local,
 	}
 	t.Declared.Store(true) // runTxn checks that
+	if c.Types.HasMessages() {
+		t.messages = &txnMessages{removed: make(map[string][]replica.Value)}
+		t.copy.data.Sink = t.noteRemoved
+	}
 	return t
 }
 
@@ -360,6 +366,12 @@ func (t *txn) stage(cmd *replica.Command, now int64) exchange.Reply {
 	if t.downgrade && cmd.NeedsConversion() {
 		t.Abort(t.unconvertedError())
 		return exchange.Reply{}
+	}
+	if t.messages != nil {
+		if err := t.preserveMessages(cmd, now); err != nil {
+			t.Abort(err)
+			return exchange.Reply{}
+		}
 	}
 	at := replica.LogPosition{Version: t.copy.data.Applied().Version + 1, Time: now}
 	w := exchange.Reply{Result: t.copy.data.Apply(at, t.compatible(cmd))}
