@@ -53,7 +53,7 @@ func ExampleFor_rejected() {
 	c, err := codec.For[fixed]()
 	fmt.Println(c, err)
 	// Output:
-	// codec: unsuitable type codec_test.job: Done: chan struct {} has no encoding; change the field, or give the type a codec, as in codec.Register[codec_test.job]("json", json.Marshal, json.Unmarshal)
+	// codec: unsuitable type codec_test.job: Done: chan struct {} has no encoding; change the field, or give the type a codec, as in codec.Register[codec_test.job](name, marshal, unmarshal)
 	// true
 	// {Name string} <nil>
 }

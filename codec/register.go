@@ -110,7 +110,8 @@ func withRegisterAdvice(err error, t reflect.Type) error {
 	return fmt.Errorf("%w; change the field, or %s", err, registerAdvice(t))
 }
 
-// registerAdvice is the remedy for a type that has no suitable encoding.
+// registerAdvice is the remedy for a type that has no suitable encoding. It suggests no format, because encoding/json would silently
+// omit unexported fields.
 func registerAdvice(t reflect.Type) string {
-	return fmt.Sprintf("give the type a codec, as in codec.Register[%v](\"json\", json.Marshal, json.Unmarshal)", t)
+	return fmt.Sprintf("give the type a codec, as in codec.Register[%v](name, marshal, unmarshal)", t)
 }

@@ -97,3 +97,37 @@ func TestStrictMessages(t *testing.T) {
 	checkStrictMessages[prototest.BidV1](t, func(b *prototest.BidV2) prototest.BidV2 { return *b })
 	checkStrictMessages[map[int]*prototest.BidV1](t, func(b *prototest.BidV2) map[int]*prototest.BidV2 { return map[int]*prototest.BidV2{1: b} })
 }
+
+// lazy is like a decimal that allocates its digits when it is decoded, and then has a longer encoding.
+type lazy struct{ digits *byte }
+
+func (l lazy) MarshalBinary() ([]byte, error) {
+	if l.digits == nil {
+		return []byte{0}, nil
+	}
+	return []byte{1, *l.digits}, nil
+}
+
+func (l *lazy) UnmarshalBinary(data []byte) error {
+	l.digits = new(data[len(data)-1])
+	return nil
+}
+
+// A new field that is unset stays so after it has been decoded, as when a command arrives through a stream.
+func TestDecodedZeroIsZero(t *testing.T) {
+	type order struct {
+		Size   int
+		Refund lazy
+	}
+	c := strictOf[order]()
+	comparison, err := codec.CompareCodec(c, "{Size i64}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var decoded order
+	err = c.Decode(mustEncode(t, c, order{}), &decoded)
+	if err := errors.Join(err, comparison.Check(mustEncode(t, c, decoded))); err != nil {
+		t.Error(err)
+	}
+	checkErrorText(t, comparison.Check(mustEncode(t, c, order{Refund: lazy{new(byte(1))}})), codec.ErrLoss, "Refund")
+}

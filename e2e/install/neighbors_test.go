@@ -53,6 +53,20 @@ func TestBesideGoEthereum(t *testing.T) {
 	buildBeside(t, geth+"@v1.17.10", geth+"/ethclient", geth+"/ethdb/pebble", release.Path+"/groups/logstore/pebble").runGroup()
 }
 
+// The types of go-ethereum work with the codecs that the manual shows.
+func TestBesideEthereumTypes(t *testing.T) {
+	const geth = "github.com/ethereum/go-ethereum"
+	tier.Need(t, tier.Long, "it downloads and compiles other modules")
+	u := &user{t, t.TempDir(), append(os.Environ(), "GOWORK=off", "clone="+build.Root())}
+	imports := fmt.Sprintf("package main\nimport (%q; %q; %q; %q; %q)\n",
+		"encoding/json", geth+"/beacon/engine", geth+"/core/types", geth+"/rlp", release.Path+"/codec")
+	write(t, filepath.Join(u.dir, "main.go"), imports+block(t, "docs/guide/types.md", "codec.Register")+"func main() {}\n")
+	write(t, filepath.Join(u.dir, "types_test.go"), read(t, "testdata", "ethereum_test.go"))
+	// This release of decimal encodes an unset number differently after decoding it.
+	requirements := "go mod edit -require " + geth + "@v1.17.10 -replace github.com/shopspring/decimal=github.com/shopspring/decimal@v1.4.0\n"
+	proctest.MustRun(t, u.shell("go mod init first\n"+requirements+block(t, "docs/start/install.md", "go mod tidy")+"go test ."))
+}
+
 // The Raft library of etcd 3.5 registers the same file and message names as ours. The manual's workaround must let a group run.
 func TestBesideAnotherRaftProto(t *testing.T) {
 	u := buildBeside(t, "go.etcd.io/etcd/raft/v3@v3.5.36", "go.etcd.io/etcd/raft/v3/raftpb")
