@@ -9,7 +9,8 @@ import (
 )
 
 // Binary methods may encode only some of a type's exported fields, such as those that a hash covers. A value is therefore decoded
-// again if it sets a field that has never been seen to survive. Methods that preserve all fields cost a few decodings in all.
+// again if it sets a field that has never been seen to survive. Searching large values for such fields is slow, so each field is first
+// tried in a sample. If the methods preserve all samples, later values are not examined.
 
 // exportedField is an exported field of a type with binary methods, or of a struct inside it.
 type exportedField struct {
@@ -60,6 +61,7 @@ func isSequence(k reflect.Kind) bool {
 
 // checkExported returns an error if a field is set in v, but not in the value that encoded decodes to.
 func (o *opaque) checkExported(v reflect.Value, encoded []byte) error {
+	o.sampled.Do(o.trySamples)
 	var decoded reflect.Value
 	for _, f := range o.exported {
 		if f.survives.Load() || !isSet(v, f.path, MaxDepth) {
@@ -80,7 +82,50 @@ func (o *opaque) checkExported(v reflect.Value, encoded []byte) error {
 	return nil
 }
 
-// isSet reports whether a part of v that path leads to has data. Pointers to zero and empty slices have none, because methods
+// trySamples marks each field that survives in a value in which only that field is set. A failure proves nothing, because the sample may
+// be invalid.
+func (o *opaque) trySamples() {
+	for _, f := range o.exported {
+		sample := reflect.New(o.typ)
+		setSample(sample.Elem(), f.path, MaxDepth)
+		encoded, err := guarded(func() ([]byte, error) { return appendWithMethod(nil, sample.Interface()) })
+		if err != nil || !isSet(sample, f.path, MaxDepth) {
+			continue
+		}
+		decoded, err := o.decodeNew(encoded)
+		f.survives.Store(err == nil && isSet(decoded, f.path, MaxDepth))
+	}
+}
+
+// setSample gives data to the part of v that path leads to, if that part has an exported scalar.
+func setSample(v reflect.Value, path []int, depth int) {
+	switch k := v.Kind(); {
+	case depth == 0:
+	case k == reflect.Struct && len(path) > 0:
+		setSample(v.Field(path[0]), path[1:], depth)
+	case !v.CanSet():
+	case v.Type() == timeType:
+		v.Set(reflect.ValueOf(time.Unix(1, 0)))
+	case k == reflect.Struct && v.NumField() > 0:
+		setSample(v.Field(0), nil, depth)
+	case k == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		setSample(v.Elem(), path, depth-1)
+	case k == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		setSample(v.Index(0), path, depth-1)
+	case k == reflect.Array && v.Len() > 0:
+		setSample(v.Index(0), path, depth-1)
+	case k == reflect.Bool:
+		v.SetBool(true)
+	case k == reflect.String:
+		v.SetString("1")
+	case v.CanInt() || v.CanUint() || v.CanFloat():
+		v.Set(reflect.ValueOf(1).Convert(v.Type()))
+	}
+}
+
+// isSet reports whether a part of v that path leads to has data. Pointers to zero and slices of zeros have none, because methods
 // commonly decode them as nil.
 func isSet(v reflect.Value, path []int, depth int) bool {
 	if depth == 0 {
@@ -89,7 +134,7 @@ func isSet(v reflect.Value, path []int, depth int) bool {
 	switch k := v.Kind(); {
 	case k == reflect.Pointer || k == reflect.Interface:
 		return !v.IsNil() && isSet(v.Elem(), path, depth-1)
-	case len(path) == 0 && (k == reflect.Slice || k == reflect.Map):
+	case k == reflect.Map:
 		return v.Len() > 0
 	case k == reflect.Slice || k == reflect.Array && len(path) > 0:
 		for i := range v.Len() {

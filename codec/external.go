@@ -65,7 +65,7 @@ func (e *external) decodeValue(src []byte, v any) error {
 	switch err := e.decode(src, v); {
 	case err == nil:
 		return nil
-	case e.leaf.root.kind == kBinary && e.leaf.root.strict:
+	case e.leaf.root.strict:
 		return e.leaf.root.decodeError(err)
 	default:
 		return fmt.Errorf("%w: %v: %w", ErrMalformed, reflect.TypeOf(v).Elem(), err)

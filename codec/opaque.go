@@ -19,6 +19,7 @@ type opaque struct {
 	registered *registration
 	// exported holds the fields that binary methods must preserve.
 	exported []*exportedField
+	sampled  sync.Once // calls trySamples
 	// zeros returns the encodings of the zero value.
 	zeros func() [][]byte
 }
@@ -73,21 +74,21 @@ func (o *opaque) decodeNew(src []byte) (v reflect.Value, err error) {
 // encodeZeros returns the encoding of the zero value, and its encoding after it has been decoded. They differ if the decoder
 // allocates a part that was nil. The result is empty if the type's code does not support the zero value.
 func (o *opaque) encodeZeros() [][]byte {
-	zero, err := o.encodeGuarded(reflect.New(o.typ))
+	zero, err := guarded(func() ([]byte, error) { return o.append(nil, reflect.New(o.typ).Interface()) })
 	if err != nil {
 		return nil
 	}
 	if v, err := o.decodeNew(zero); err == nil {
-		if again, err := o.encodeGuarded(v); err == nil {
+		if again, err := guarded(func() ([]byte, error) { return o.append(nil, v.Interface()) }); err == nil {
 			return [][]byte{zero, again}
 		}
 	}
 	return [][]byte{zero}
 }
 
-// encodeGuarded encodes the value that v points to. It returns a panic of the type's code as an error.
-func (o *opaque) encodeGuarded(v reflect.Value) (out []byte, err error) {
-	if p := panics.Catch(func() { out, err = o.append(nil, v.Interface()) }); p != nil {
+// guarded returns the result of encode, or its panic as an error.
+func guarded(encode func() ([]byte, error)) (out []byte, err error) {
+	if p := panics.Catch(func() { out, err = encode() }); p != nil {
 		return nil, p
 	}
 	return out, err

@@ -33,7 +33,7 @@ func Proto[M proto.Message]() (Codec[M], error) {
 	case !ok:
 		return nil, fmt.Errorf("%w %v: not a pointer to a generated protobuf message", ErrType, t)
 	}
-	return (*externalCodec[M])(protoFormat(t, name, config{})), nil
+	return (*externalCodec[M])(protoFormat(t, name, config{}.without(t.Elem()))), nil
 }
 
 var (

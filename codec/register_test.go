@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -213,6 +214,29 @@ func TestBinaryMethodsLoseFields(t *testing.T) {
 		checkErrorText(t, err, codec.ErrValue, "lose the field "+field+"; give the type a codec, as in codec.Register[codec_test.receipt](")
 		_, err = codec.Must(codec.For[receipt]()).Append(nil, lossy)
 		checkErrorText(t, err, codec.ErrValue, field)
+	}
+}
+
+// table has methods that preserve all fields, and count the calls of UnmarshalBinary.
+type table struct{ Rows []struct{ ID, Unused int8 } }
+
+var tableDecodings atomic.Int32
+
+func (t *table) MarshalBinary() ([]byte, error) { return json.Marshal(t.Rows) }
+
+func (t *table) UnmarshalBinary(data []byte) error {
+	tableDecodings.Add(1)
+	return json.Unmarshal(data, &t.Rows)
+}
+
+// After the first value, methods that preserve all fields are not checked, even for fields that no value has set yet.
+func TestCompleteMethodsAreCheckedOnce(t *testing.T) {
+	c := codec.Must(codec.For[table]())
+	mustEncode(t, c, table{})
+	before := tableDecodings.Load()
+	mustEncode(t, c, table{[]struct{ ID, Unused int8 }{{1, 2}}})
+	if n := tableDecodings.Load() - before; n != 0 {
+		t.Errorf("the value was decoded %d times", n)
 	}
 }
 

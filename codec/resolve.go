@@ -154,6 +154,8 @@ type resolver struct {
 	unread []string
 	// mayLose is set if the writer does not describe its protobuf fields, so only a value shows whether the reader lacks one.
 	mayLose bool
+	// dropsOnlyZeros is set if the fields that the reader lacks are known to be zero, so that map keys stay distinct without them.
+	dropsOnlyZeros bool
 }
 
 func (r *resolver) build(m match, path string) (*shape, error) {
@@ -245,7 +247,7 @@ func (r *resolver) fillStruct(s *shape, m match, path string) error {
 		at := joinPath(path, f.name)
 		i := slices.IndexFunc(m.to.fields, func(g field) bool { return g.name == f.name })
 		if i < 0 {
-			if m.key {
+			if m.key && !r.dropsOnlyZeros {
 				return fmt.Errorf("field %s is written and not read, which makes different map keys equal", at)
 			}
 			r.recordLoss(at, "is written and not read")

@@ -16,7 +16,8 @@ import (
 const stateMagic = "mosaik state 1\n"
 
 // State saves and restores a variable, such as the state of a state machine. Equal values are saved as equal bytes, also by versions
-// of the type that differ in unused fields or union members, in the order of fields, or in the width of integers.
+// of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other than the
+// elements of byte slices and byte arrays.
 //
 // Freeze and Restore access the variable, so they must not run while it is modified.
 type State struct {
@@ -72,12 +73,17 @@ func (f frozenState) WriteTo(w io.Writer) (int64, error) {
 
 // saveState converts an encoded value of the shape root to a saved state.
 func saveState(root *shape, encoded []byte) ([]byte, error) {
-	u := newUsage(root, nil)
+	u := rootUsage(root)
 	if _, err := u.record(&reader{buf: encoded}); err != nil {
 		return nil, fmt.Errorf("%w: %v: %w", ErrValue, root.typ, err)
 	}
 	description := describe(u.usedShape())
-	converted, x, err := resolveShape(root, description)
+	used, err := parse(description)
+	if err != nil {
+		return nil, fmt.Errorf("%w %v: %w", ErrType, root.typ, err)
+	}
+	x := &resolver{done: map[match]*shape{}, dropsOnlyZeros: true}
+	converted, err := x.build(match{root, used, false}, "")
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +94,8 @@ func saveState(root *shape, encoded []byte) ([]byte, error) {
 
 // Restore replaces the value of the variable with a saved state, which another version of the type may have written. The rules are
 // those of [Resolve] and [Former], but Restore returns an [ErrLoss] rather than drop a field that has data. Fields that the saved
-// state does not use become zero, excluded fields of the variable keep their values, and no map is nil afterwards.
+// state does not use become zero, and excluded fields of the variable keep their values. No map is nil afterwards, except inside a
+// type that has its own encoding.
 //
 // The input is trusted to be no larger in memory than the value that was saved. After an error, the variable must not be used.
 func (s *State) Restore(from io.Reader) error {
@@ -124,58 +131,6 @@ func (s *State) Restore(from io.Reader) error {
 	if err := r.finish(r.readSteps(root.flatten(0, "", nil), s.variable, MaxDepth)); err != nil {
 		return r.wrapError(own.typ, err)
 	}
-	makeMaps(s.prog.root, s.variable, shapesWithMaps(s.prog.root))
+	newInitializer(own.root).initialize(own.root, s.variable)
 	return nil
-}
-
-// shapesWithMaps returns the shapes whose values can contain a map.
-func shapesWithMaps(root *shape) map[*shape]bool {
-	with := map[*shape]bool{}
-	for _, s := range reachable(root, nil, map[*shape]bool{}) {
-		for _, part := range reachable(s, nil, map[*shape]bool{}) {
-			with[s] = with[s] || part.kind == kMap
-		}
-	}
-	return with
-}
-
-// makeMaps replaces each nil map in the value at p with an empty map. The encoding does not distinguish them, and a program that has
-// made a map would panic when it assigns to the restored one.
-func makeMaps(s *shape, p unsafe.Pointer, withMaps map[*shape]bool) {
-	if !withMaps[s] {
-		return
-	}
-	switch v := reflect.NewAt(s.typ, p).Elem(); s.kind {
-	case kStruct:
-		for _, f := range s.fields {
-			makeMaps(f.shape, unsafe.Add(p, f.offset), withMaps)
-		}
-	case kArray, kSlice:
-		for i := range v.Len() {
-			makeMaps(s.elem, v.Index(i).Addr().UnsafePointer(), withMaps)
-		}
-	case kOption:
-		if !v.IsNil() {
-			makeMaps(s.elem, v.UnsafePointer(), withMaps)
-		}
-	case kMap:
-		if v.IsNil() {
-			v.Set(reflect.MakeMap(s.typ))
-		} else if withMaps[s.elem] {
-			value := newVariable(s.elem.typ)
-			for key, elem := range v.Seq2() {
-				value.Set(elem)
-				makeMaps(s.elem, value.p, withMaps)
-				v.SetMapIndex(key, value.Value)
-			}
-		}
-	case kUnion:
-		for _, c := range s.cases {
-			if c.typ == s.union.typeOf(p) {
-				payload := c.borrow(p)
-				makeMaps(c.payload, payload, withMaps)
-				c.store(p, payload)
-			}
-		}
-	}
 }

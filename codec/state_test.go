@@ -130,7 +130,7 @@ func TestStateAcrossVersions(t *testing.T) {
 // Stored snapshots have this format.
 func TestStateFormat(t *testing.T) {
 	state := ledgerV1{Height: 3, Accounts: map[uint16]accountV1{7: {Name: "a", Balance: -1}}, Tree: &treeV1{N: 1}}
-	want := "mosaik state 1\n\x47{Accounts map[u64]{Balance i64, Name string}, Height u64, Tree {N u64}}\x01\x07\x01\x01a\x03\x01"
+	want := "mosaik state 1\n\x48{Accounts map[u64]{Balance i64, Name string}, Height u64, Tree ?{N u64}}\x01\x07\x01\x01a\x03\x01\x01"
 	if got := string(save(t, &state)); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -180,6 +180,31 @@ func TestRestoredMaps(t *testing.T) {
 	got := state{Top: map[int]bool{1: true}, Logger: "kept"}
 	if err := restore(save(t, &want), &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %#v, %v", got, err)
+	}
+}
+
+// A field that is encoded like zero is omitted, but is restored as if it had been decoded.
+func TestRestoredOpaqueZero(t *testing.T) {
+	type state struct {
+		N      int
+		Refund lazy
+	}
+	var got state
+	saved := save(t, &state{1, lazy{new(byte)}})
+	if err := restore(saved, &got); err != nil || got.Refund.digits == nil || !bytes.Equal(saved, save(t, &struct{ N int }{1})) {
+		t.Errorf("%q is restored as %+v, %v", saved, got, err)
+	}
+}
+
+func TestUnusedFieldInKey(t *testing.T) {
+	type key struct{ B, A int }
+	want, got := map[key]int{{A: 1}: 1, {A: 2}: 2}, map[key]int(nil)
+	saved := save(t, &want)
+	if err := restore(saved, &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	if old := save(t, &map[struct{ A int }]int{{1}: 1, {2}: 2}); !bytes.Equal(old, saved) {
+		t.Errorf("got %q and %q", old, saved)
 	}
 }
 

@@ -5,13 +5,15 @@ import (
 	"reflect"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // A description says nothing about the contents of a type that encodes itself, although versions of its code may differ. A strict
-// description adds what replicas need to apply such values alike. It is the plain description, followed by
+// description adds what replicas need to apply such values identically. It is the plain description, followed by
 //
-//	" !"          the writer has checked that each binary(…) part can be decoded
+//	" !"          the writer has checked that each binary(…) and proto(…) part can be decoded
 //	"="           if the value is a single part without a length prefix
 //	" name{…}"    the fields of each protobuf message; see describeMessages
 const strictMark = wirefmt.StrictMark
@@ -81,19 +83,22 @@ func parseStrict(root *shape, text string) error {
 
 // checkStrict returns an error unless every program that has the strict shape s understands the encoded value.
 func (s *shape) checkStrict(encoded []byte) error {
-	if s.kind == kProto {
-		if err := s.message.check(encoded, s.message, MaxDepth); err != nil {
-			return fmt.Errorf("%s; upgrade this program, or decode the message with DiscardUnknown", strings.TrimPrefix(err.Error(), ErrLoss.Error()+": "))
+	if s.kind == kBinary {
+		if _, err := s.opaque.decodeNew(encoded); err != nil {
+			return fmt.Errorf("%v cannot decode its own output; if the field can be unset, make it a pointer: %w", s.typ, err)
 		}
 		return nil
 	}
-	if _, err := s.opaque.decodeNew(encoded); err != nil {
-		return fmt.Errorf("%v cannot decode its own output; if the field can be unset, make it a pointer: %w", s.typ, err)
+	if err := unmarshalProto.Unmarshal(encoded, reflect.New(s.typ).Interface().(proto.Message)); err != nil {
+		return err
+	}
+	if err := s.message.check(encoded, s.message, MaxDepth); err != nil {
+		return fmt.Errorf("%s; upgrade this program, or decode the message with DiscardUnknown", strings.TrimPrefix(err.Error(), ErrLoss.Error()+": "))
 	}
 	return nil
 }
 
-// decodeError returns the error for a value that the code of a binary shape has rejected.
+// decodeError returns the error for a value that the code of an opaque shape has rejected.
 func (s *shape) decodeError(err error) error {
 	if err == nil || !s.strict {
 		return err

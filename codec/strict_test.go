@@ -98,6 +98,22 @@ func TestStrictMessages(t *testing.T) {
 	checkStrictMessages[map[int]*prototest.BidV1](t, func(b *prototest.BidV2) map[int]*prototest.BidV2 { return map[int]*prototest.BidV2{1: b} })
 }
 
+// A reader may reject a message for a reason that the numbers of its fields do not show, such as a new required field.
+func TestStrictMessageThatReaderRejects(t *testing.T) {
+	d, err := codec.Resolve(codec.Must(codec.For[*prototest.BidV1]()), codec.Description(strictOf[*prototest.BidV1]()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkErrorText(t, d.Decode([]byte{0xff}, new(*prototest.BidV1)), codec.ErrLoss, "its writer could decode")
+
+	deep := new(prototest.BidV1)
+	for range codec.MaxDepth {
+		deep = &prototest.BidV1{Parent: deep}
+	}
+	_, err = strictOf[*prototest.BidV1]().Append(nil, &deep)
+	checkErrorText(t, err, codec.ErrValue, "depth")
+}
+
 // lazy is like a decimal that allocates its digits when it is decoded, and then has a longer encoding.
 type lazy struct{ digits *byte }
 

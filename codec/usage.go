@@ -6,16 +6,15 @@ import (
 )
 
 // usage records what the values at one position in a type use. Positions are tracked separately even if they have the same Go type,
-// because versions of a program may share types differently. Only a recursive type continues at the position of its ancestor.
+// because versions of a program may share types differently. Only a recursive type, which has unlimited positions, has one usage.
 type usage struct {
-	of     *shape
-	parent *usage
+	of *shape
+	// recursive has an entry for each recursive shape of the whole type. The entry is nil until its usage is needed.
+	recursive map[*shape]*usage
 	// parts holds the fields of a struct, the members of a union, or the element and then the key of another composite.
 	parts []usedPart
-	// isKey is true inside a map key, which keeps all of its fields.
-	isKey bool
-	// negative and hasNil are set if an integer was negative or a pointer was nil.
-	negative, hasNil bool
+	// negative is set if an integer was negative.
+	negative bool
 	// used caches the result of usedShape.
 	used *shape
 }
@@ -32,8 +31,30 @@ type usedPart struct {
 // The indices of the element and the key in usage.parts.
 const elemPart, keyPart = 0, 1
 
-func newUsage(s *shape, parent *usage) *usage {
-	u := &usage{of: s, parent: parent, isKey: parent != nil && parent.isKey}
+// rootUsage returns the usage of a whole type.
+func rootUsage(root *shape) *usage {
+	recursive := map[*shape]*usage{}
+	for _, s := range reachable(root, nil, map[*shape]bool{}) {
+		below := map[*shape]bool{}
+		for child := range s.children() {
+			reachable(child, nil, below)
+		}
+		if below[s] {
+			recursive[s] = nil
+		}
+	}
+	return usageOf(root, recursive)
+}
+
+func usageOf(s *shape, recursive map[*shape]*usage) *usage {
+	u, isRecursive := recursive[s]
+	if u != nil {
+		return u
+	}
+	u = &usage{of: s, recursive: recursive}
+	if isRecursive {
+		recursive[s] = u
+	}
 	for child := range s.children() {
 		u.parts = append(u.parts, usedPart{of: child})
 	}
@@ -46,26 +67,11 @@ func newUsage(s *shape, parent *usage) *usage {
 // part returns the usage of a child.
 func (u *usage) part(i int) *usage {
 	p := &u.parts[i]
-	if p.usage != nil {
-		return p.usage
+	if p.usage == nil {
+		p.usage = usageOf(p.of, u.recursive)
 	}
-	for a := u; a != nil; a = a.parent {
-		if a.of == p.of {
-			p.usage = a
-			return a
-		}
-		// Recursion continues at a struct or a union if there is one. Otherwise a new field that is always nil would count as a nil
-		// value of the pointer to its own struct.
-		if a.of.hasMembers() && !p.of.hasMembers() {
-			break
-		}
-	}
-	p.usage = newUsage(p.of, u)
-	p.usage.isKey = p.usage.isKey || u.of.kind == kMap && i == keyPart
 	return p.usage
 }
-
-func (s *shape) hasMembers() bool { return s.kind == kStruct || s.kind == kUnion }
 
 // record reads a value that this process has encoded, and reports whether it is zero.
 func (u *usage) record(r *reader) (zero bool, err error) {
@@ -89,7 +95,6 @@ func (u *usage) record(r *reader) (zero bool, err error) {
 		if present {
 			_, err = u.recordParts(r, 1, elemPart, 1)
 		}
-		u.hasNil = u.hasNil || !present
 		return !present, err
 	case s.kind == kSlice:
 		n, err := r.readCount(s.elem.min)
@@ -136,11 +141,6 @@ func (u *usage) recordParts(r *reader, n, first, count int) (zero bool, err erro
 // usedShape returns the type that has only what the recorded values use. Its fields are sorted by name, and its integers have 64 bits.
 func (u *usage) usedShape() *shape {
 	own := u.of
-	// A reader takes a missing pointer for nil, so a pointer to zero has to stay.
-	needsNoPointer := own.kind == kOption && !u.hasNil && u.parts[elemPart].isSet && own.elem.kind != kOption
-	if needsNoPointer {
-		return u.part(elemPart).usedShape()
-	}
 	if u.used != nil {
 		return u.used
 	}
@@ -159,7 +159,7 @@ func (u *usage) usedShape() *shape {
 		s.elem = u.part(elemPart).usedShape()
 	}
 	for i, f := range own.fields {
-		if u.parts[i].isSet || u.isKey {
+		if u.parts[i].isSet {
 			s.fields = append(s.fields, field{name: f.name, shape: u.part(i).usedShape()})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
@@ -16,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -98,12 +100,17 @@ func newResolver[C any](chosen any, c codec.Codec[C], log *slog.Logger) (resolve
 	if !ok {
 		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
-	header := portableHeader(c)
 	return guardResolver(log, func(items []core.Item) (out []core.Resolved) {
 		d := Divergence[C]{First: 1}
 		d.fill(c, items)
+		// The winning history covers the active type of this one. Only a strict type shows that its members can parse another.
+		encoder := c
+		if len(items) > 0 && strings.Contains(items[0].Types.Last(), wirefmt.StrictMark) {
+			encoder = submittingCodec(c)
+		}
+		header := portableHeader(encoder)
 		for _, cmd := range resolve(d) {
-			if payload, err := c.Append(slices.Clone(header), &cmd); err == nil && len(payload)-len(header) <= MaxCallBytes {
+			if payload, err := encoder.Append(slices.Clone(header), &cmd); err == nil && len(payload)-len(header) <= MaxCallBytes {
 				out = append(out, core.Resolved{Count: 1, Payload: payload})
 			}
 		}

@@ -36,8 +36,7 @@ func encodeCommands[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, erro
 	return dst, nil
 }
 
-// portableHeader returns the header of a payload that c has encoded, for use in any history. The header is not that of submittingCodec,
-// which only the members of a history with such an active type are known to read.
+// portableHeader returns the header of a payload that c has encoded, with the whole description, for use in another history.
 func portableHeader[C any](c codec.Codec[C]) []byte {
 	if description := describe(c); description != "" {
 		return wire.Types("").Head(description)
@@ -213,11 +212,18 @@ func (r *payloadReader[C]) newReader(header []byte) *commandReader[C] {
 		w.err = errors.New("the type of the command is no longer in the log")
 		return w
 	}
-	if w.lossCheck, w.err = lossCheckOf(codec.Compare(written, r.types.Last())); w.err != nil {
+	active := codec.Former(r.codec, r.types.Last())
+	former := codec.Former(active, written)
+	// A merge can carry over a command whose type was active before a type in it got a codec. Descriptions cannot compare these two
+	// types, but the later one became active only because it covers the earlier one.
+	if predatesCodec := former.Fingerprint() != active.Fingerprint(); !predatesCodec {
+		w.lossCheck, w.err = lossCheckOf(codec.Compare(written, r.types.Last()))
+	}
+	if w.err != nil {
 		return w
 	}
 	var err error
-	if w.decoder, err = codec.Resolve(codec.Former(r.codec, written), written); err != nil {
+	if w.decoder, err = codec.Resolve(former, written); err != nil {
 		// skipping them would make replicas diverge
 		panic(fmt.Errorf("this program cannot read commands that the group applies: %w", err))
 	}

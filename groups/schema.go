@@ -50,8 +50,8 @@ func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
 		program: &formerReaderOf[C]{submitting}}
 }
 
-// submittingCodec returns the codec with which a member encodes its calls. The commands of a type with such a description either
-// mean the same on all members, or stop a member that cannot read them.
+// submittingCodec returns the codec with which a member encodes its calls. Under its strict type, a member that cannot decode a
+// command fails instead of skipping it. If the strict description is too large to exchange, the plain one still allows changes to structs.
 func submittingCodec[C any](c codec.Codec[C]) codec.Codec[C] {
 	if strict := codec.Strict(c); describe(strict) != "" {
 		return strict

@@ -31,8 +31,9 @@ type Snapshots struct {
 // and equal states give equal bytes, also in a program that has a further field which is still zero. Restore fails rather than drop a
 // field that has data.
 //
-// A restored state has no nil maps, and two pointers to one value become two values. Commands and queries wait while the state is
-// encoded, and an open snapshot takes up to twice its size in memory.
+// Restore makes the maps of the state, even if they were nil, and turns two pointers to one value into two values. Snapshot fails for a
+// state that is nested deeper than [codec.MaxDepth], such as a long linked list. Commands and queries wait while the state is encoded,
+// and an open snapshot takes up to twice its size in memory.
 func SnapshotsOf[S any](state *S, opts ...codec.Option) Snapshots {
 	s, err := codec.StateOf(state, opts...)
 	return Snapshots{s, err}
