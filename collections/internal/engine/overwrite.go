@@ -18,7 +18,7 @@ import (
 )
 
 // A handle whose values contain protobuf messages reads each value that it overwrites, copies the fields that it does not know, and
-// writes on the condition that the value is unchanged; see decision 59.
+// writes on the condition that the value is unchanged; see decision 60.
 //
 // Steady writes would starve such a command, and the conditions can make it too large. The handle then keeps only the conditions
 // of the values in which a linearizable read has found unknown fields.
