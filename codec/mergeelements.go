@@ -106,7 +106,8 @@ func (p *pairing) pair(keyOf func(element) ([2]string, bool)) (classes []*class)
 			return false
 		}
 		n := len(c.written)
-		if c.written = append(c.written, i); n == 0 {
+		c.written = append(c.written, i)
+		if n == 0 {
 			classes = append(classes, c)
 		}
 		if n < len(c.stored) {

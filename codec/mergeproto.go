@@ -40,7 +40,8 @@ func (m *message) wireFields(encoded []byte) iter.Seq[wireField] {
 			default:
 				f.of = nil
 			}
-			if encoded = encoded[size:]; !yield(f) {
+			encoded = encoded[size:]
+			if !yield(f) {
 				return
 			}
 		}

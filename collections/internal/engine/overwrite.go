@@ -181,7 +181,8 @@ func (w *overwrite) build(ctx context.Context, isFirst bool) error {
 			if op.Value, err = w.Types.Preserve(x.Type, x.Row.Value.Data, op.Value); err != nil {
 				return err
 			}
-			if size += op.Size() + w.addCondition(op, x); size > groups.MaxCallBytes {
+			size += op.Size() + w.addCondition(op, x)
+			if size > groups.MaxCallBytes {
 				return errOverwriteTooLarge
 			}
 		}

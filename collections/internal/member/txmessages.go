@@ -21,7 +21,8 @@ type txnMessages struct {
 // noteRemoved records a value that the transaction has removed from its copy.
 func (t *txn) noteRemoved(c *replica.Change) {
 	typ := t.copy.data.Schema().Type(c.Old.Type)
-	if c.Kind != replica.ChangeDeleted && c.Kind != replica.ChangeRemoved || t.Types.UnknownField(typ, c.Old.Data) == "" {
+	isRemoval := c.Kind == replica.ChangeDeleted || c.Kind == replica.ChangeRemoved
+	if !isRemoval || t.Types.UnknownField(typ, c.Old.Data) == "" {
 		return
 	}
 	key, ok := c.Key, true

@@ -59,7 +59,7 @@ func (ms *markers) wantedFor() time.Duration {
 func (ms *markers) startAt(index uint64) { ms.latest = index }
 
 func (ms *markers) idle() bool {
-	awaitsRetry := ms.r.snapshots.backingOff() && ms.due() || ms.retriesTrial()
+	awaitsRetry := (ms.r.snapshots.backingOff() && ms.due()) || ms.retriesTrial()
 	return !ms.wanted && ms.proposed == 0 && !awaitsRetry
 }
 
