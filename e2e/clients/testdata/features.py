@@ -1,6 +1,7 @@
 """The blocking client of features_test.go: features.py SCENARIO."""
 
 import datetime
+import functools
 import os
 import pickle
 import signal as signals
@@ -168,7 +169,7 @@ def deleted() -> None:
         while True:
             handle(workers.take())
 
-    def handle(consumer: Any) -> None:
+    def handle(consumer: Any, _work: Any) -> None:
         seen.append(1)
         assert len(seen) == 1, "the deleted consumer has returned"
         consumer.delete()
@@ -181,7 +182,7 @@ def deleted() -> None:
     ):
         seen.clear()
         try:
-            run(lambda _, consumer=consumer: handle(consumer))
+            run(functools.partial(handle, consumer))
         except mosaik.Error as e:
             equal((e.code, "was deleted" in e.message), ("not_found", True))
         equal((seen, events.info()["workers"], events.info()["cursors"]), ([1], [], []))
