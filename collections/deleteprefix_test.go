@@ -30,7 +30,7 @@ func TestDeletePrefix(t *testing.T) {
 
 		client := must(collections.NewMapClient[collections.JSON, collections.JSON](net.Node(1), "m"))
 		defer client.Close()
-		for _, prefix := range []string{`""`, ``, `null`, `1`, `"` + strings.Repeat("a", 1<<20) + `"`} {
+		for _, prefix := range []string{`""`, ``, `null`, `1`, `"` + strings.Repeat("a", 4<<20) + `"`} {
 			if _, err := client.DeletePrefix(ctx, collections.JSON(prefix)); !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("prefix %.10s: got %v, want ErrNotApplied", prefix, err)
 			}

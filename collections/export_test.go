@@ -120,7 +120,7 @@ func (endless) Read(b []byte) (int, error) { return copy(b, bytes.Repeat([]byte(
 
 // The largest value that a write accepts imports again, and a line that no export can have is rejected.
 func TestImportAtTheSizeLimit(t *testing.T) {
-	tier.Need(t, tier.CI, "it reads a line of 66 MiB")
+	tier.Need(t, tier.CI, "it reads a line of 264 MiB")
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		m := mustOpen[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m"))

@@ -61,7 +61,7 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 //
 // A write whose number was already accepted has no effect, returns no error and sets Outcome.Duplicate. If that number is the
 // source's highest, the write returns the first outcome. Otherwise only Version and Duplicate are meaningful. A write that
-// fails with [ErrNotApplied] does not use up its number. A batch, such as PutAll, is atomic and limited to 1 MiB.
+// fails with [ErrNotApplied] does not use up its number. A batch, such as PutAll, is atomic and limited to 4 MiB.
 //
 // The name of a source has 1 to [MaxIdempotencyKey] bytes. A collection keeps up to 65,536 sources, each until DeleteSource.
 // Numbers may be skipped. The collection tracks a source's highest 4,096 gaps, and lower numbers fail with

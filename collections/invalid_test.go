@@ -33,7 +33,7 @@ func TestInvalidWritesAreRejected(t *testing.T) {
 		v := mustOpen[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v"))
 		q := mustOpen[*collections.PriorityQueue[float64, string, string]](t)(collections.NewPriorityQueue[float64, string, string](net.Node(0), "q"))
 		c := mustOpen[*collections.Cell[string]](t)(collections.NewCell[string](net.Node(0), "c"))
-		huge := strings.Repeat("x", 1<<20)
+		huge := strings.Repeat("x", 4<<20)
 		const many = 200_000 // enough for several batches
 
 		_, err := m.Put(ctx, nan, "")
@@ -69,8 +69,8 @@ func TestInvalidWritesAreRejected(t *testing.T) {
 		})
 		checkNotApplied(t, "a NaN key in a transaction", err)
 		_, err = m.Tx(ctx, func(tx *collections.Tx[float64, string]) error {
-			tx.Put(1, huge[:1<<19])
-			tx.Put(2, huge[:1<<19])
+			tx.Put(1, huge[:len(huge)/2])
+			tx.Put(2, huge[:len(huge)/2])
 			return nil
 		})
 		checkNotApplied(t, "a large transaction", err)
@@ -191,7 +191,7 @@ func TestInvalidImportIsRejected(t *testing.T) {
 			"an array of elements":     `[{"key":"x","value":1}]`,
 			"binary":                   "\x00\xff\x01",
 			"a long line":              `{"key":"` + strings.Repeat("x", 9<<20) + `","value":1}`,
-			"a large element":          `{"key":"` + strings.Repeat("x", 1<<20) + `","value":1}`,
+			"a large element":          `{"key":"` + strings.Repeat("x", 4<<20) + `","value":1}`,
 		} {
 			_, err := m.Import(ctx, strings.NewReader(text))
 			checkNotApplied(t, what, err)

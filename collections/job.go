@@ -172,7 +172,7 @@ func jobRequests[P cmp.Ordered, K comparable, V any](jobs []JobSpec[P, K, V]) []
 	return requests
 }
 
-// Enqueue adds jobs in one atomic write of at most 1 MiB.
+// Enqueue adds jobs in one atomic write of at most 4 MiB.
 // Outcome.Value is the number of jobs that were added or replaced; unique jobs that were skipped do not count.
 //
 // Unlike Push, Enqueue never evicts an entry. If a [Bounded] queue has no room for all jobs, it adds none of them and

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
-// MaxResultSize is the maximum size of a job's result as JSON, in bytes.
-const MaxResultSize = 256 << 10
+// MaxResultSize is the maximum size of a job's result as JSON, in bytes: just under 4 MiB.
+const MaxResultSize = MaxAppendBytes
 
 const _ = uint(replica.MaxResultSize-MaxResultSize) + uint(MaxResultSize-replica.MaxResultSize) // the limits must be equal
 

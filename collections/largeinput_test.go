@@ -45,7 +45,7 @@ func TestImportOfALargeInput(t *testing.T) {
 // With the smallest buffers, a burst of the largest writes from all members and a client succeeds. The replicas do not keep
 // the values that the client has replaced.
 func TestLargeWritesWithSmallBuffers(t *testing.T) {
-	tier.Need(t, tier.CI, "it replicates 38 MiB")
+	tier.Need(t, tier.CI, "it replicates 152 MiB")
 	t.Parallel()
 	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 		value := strings.Repeat("x", groups.MaxCallBytes-256)
@@ -77,8 +77,8 @@ func TestLargeWritesWithSmallBuffers(t *testing.T) {
 		writes.Wait()
 		time.Sleep(time.Second) // virtual time, in which the client clears its slots
 		var backup bytes.Buffer
-		if _, err := member.Backup(t.Context(), &backup); err != nil || backup.Len() > 4<<20 {
-			t.Errorf("the backup has %d bytes, want at most 4 MiB: %v", backup.Len(), err)
+		if _, err := member.Backup(t.Context(), &backup); err != nil || backup.Len() > 4*len(value) {
+			t.Errorf("the backup has %d bytes, want at most four values: %v", backup.Len(), err)
 		}
 	})
 }

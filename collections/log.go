@@ -259,7 +259,7 @@ func (l *LogClient[T]) Connection() Connection { return l.client.Connection() }
 // When returns methods that wait for conditions of the client.
 func (l *LogClient[T]) When() *ClientWhen { return l.client.When() }
 
-// MaxAppendBytes limits the encoded items of one append to a [Log]. Each item also counts 1 to 3 bytes for its length.
+// MaxAppendBytes limits the encoded items of one append to a [Log]. Each item also counts 1 to 4 bytes for its length.
 const MaxAppendBytes = groups.MaxCallBytes - 4096
 
 const _ = uint(eventlog.MaxAppendBytes-MaxAppendBytes) + uint(MaxAppendBytes-eventlog.MaxAppendBytes) // the limits must be equal

@@ -15,7 +15,7 @@ type ItemIdentity string
 //
 //	_, err := fees.Add(leased.Identity.ExactlyOnce(ctx, "fee"), fill.Account, fill.Fee)
 //
-// The write may be to any collection, and may be a transaction or a batch of up to 1 MiB. A step has 1 to 256 bytes and covers one
+// The write may be to any collection, and may be a transaction or a batch of up to 4 MiB. A step has 1 to 256 bytes and covers one
 // write to each collection, so a second write to the same collection needs another step. A repetition has no effect and sets
 // Outcome.Duplicate; its Value may be zero. A conditional write uses up its step only if its condition holds, and a repetition then
 // has OK set. If the identity is empty or malformed, the write fails with [ErrNotApplied].

@@ -20,7 +20,7 @@ type MapReader[K comparable, V any] struct{ *handle }
 //
 // K can be any type that package codec accepts as a map key. Keys are ordered by value, and struct keys field by field.
 // A method Cmp or Compare defines the order of its type; docs/reference/collections.md describes its cost and the exceptions.
-// V can be any type that package codec encodes. An encoded key and its value are limited to 1 MiB together.
+// V can be any type that package codec encodes. An encoded key and its value are limited to 4 MiB together.
 //
 // A Map also has all methods of [MapReader], such as [MapReader.All], [MapReader.Range] and [MapReader.Watch].
 type Map[K comparable, V any] struct{ MapReader[K, V] }

@@ -33,7 +33,7 @@ type MapPut[K comparable, V any] struct {
 
 // Apply performs the adds, then the puts and then the deletes of w in one atomic write, if all of its conditions hold. OK
 // reports whether they did; if not, Outcome.Value is the key of the first condition that failed. Values are compared by their
-// encodings. The keys and values of w are limited to 1 MiB together.
+// encodings. The keys and values of w are limited to 4 MiB together.
 func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], error) {
 	conditions := make([]engine.Condition, len(w.If))
 	for i := range w.If {

@@ -17,7 +17,7 @@ import (
 // loop, include a stable id of the element in the name, because an index may select another element in a retry. See
 // [ErrStepReused].
 //
-// The write may be to any collection except a lock, and may be a transaction or a batch of up to 1 MiB. Step has no effect on
+// The write may be to any collection except a lock, and may be a transaction or a batch of up to 4 MiB. Step has no effect on
 // other calls, such as reads, functions and the commands of groups. A failed condition is an outcome, but an error is not: after
 // an error, including [ErrOutcomeUnknown], it is safe to repeat the write. A repetition sets Outcome.Duplicate. It may skip the
 // function of an Update or a Tx, so use the result of the call instead of variables that the function sets.

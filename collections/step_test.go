@@ -240,7 +240,7 @@ func TestStepSplitsOnlyBatchesWithoutOutcomes(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		out := must(collections.NewLog[string](w.net.Node(0), "out", collections.ExpectMembers(1)))
 		expand := func(ctx context.Context, b []collections.Item[int]) error {
-			_, err := out.Append(collections.Step(ctx, "expand"), slices.Repeat([]string{strings.Repeat("x", 300<<10)}, len(b))...)
+			_, err := out.Append(collections.Step(ctx, "expand"), slices.Repeat([]string{strings.Repeat("x", groups.MaxCallBytes*3/10)}, len(b))...)
 			return err
 		}
 		must(w.log.Append(w.Context(), 1, 2, 3, 4))

@@ -16,7 +16,7 @@ type Tx[K comparable, V any] struct{ m *Map[K, V] }
 // Tx runs do as an optimistic transaction over several entries. The writes are applied atomically, and only if no entry
 // that do has read has changed in the meantime. After a conflict, Tx calls do again with the new state, so do must have
 // no side effects. If do returns an error, nothing is written, and Tx returns an error that wraps it and
-// [ErrNotApplied]. The entries that a transaction reads and writes are limited to 1 MiB together.
+// [ErrNotApplied]. The entries that a transaction reads and writes are limited to 4 MiB together.
 //
 // A write to another collection inside do is not part of the transaction. It takes effect immediately, also if the
 // transaction fails, and again with each call of do. To change two collections, use a [Step] for each in a handler.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -102,6 +103,8 @@ func encodeResponse[R any](c codec.Codec[R], r *R) ([]byte, error) {
 
 // MaxBytes is the maximum size of an encoded request, response or stream item.
 const MaxBytes = 4 << 20
+
+const _ = uint(sizelimit.Max-MaxBytes) + uint(MaxBytes-sizelimit.Max) // the limits must be equal
 
 func checkSize(what string, encoded []byte) error {
 	if len(encoded) > MaxBytes {

@@ -236,6 +236,10 @@ func (s *schema) checkStored(stored []byte) ([]byte, error) {
 	if err := s.checkGuard(storedSchema); err != nil {
 		return nil, err
 	}
+	if storedSchema.description == wire.LargeValues { // v0.14 has taken it for the active type, and has then stopped
+		s.guard = storedSchema.guard
+		return s.encode(), nil
+	}
 	if !s.canRead(storedSchema) {
 		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, storedSchema, s)
 	}

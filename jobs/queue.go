@@ -87,7 +87,7 @@ func (q *Queue[T]) TryEnqueue(ctx context.Context, value T, opts ...EnqueueOptio
 	return job.Key, n > 0, err
 }
 
-// EnqueueAll adds all jobs or none, in one write of at most 1 MiB. It returns the number of jobs that were not skipped as
+// EnqueueAll adds all jobs or none, in one write of at most 4 MiB. It returns the number of jobs that were not skipped as
 // duplicates of unique jobs, and the errors of [Queue.Enqueue].
 func (q *Queue[T]) EnqueueAll(ctx context.Context, jobs ...Spec[T]) (int, error) {
 	out, err := q.handle.Enqueue(ctx, jobs...)

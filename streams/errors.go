@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
@@ -22,8 +23,8 @@ var (
 	// ErrUnsent reports that a producer was closed before its consumers had received all queued items. The consumers
 	// are notified of the number of items that they missed. [mosaik.Network.Close] returns it too.
 	ErrUnsent = node.ErrUnsent
-	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes].
-	ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", MaxItemBytes)
+	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes], or than 1 MiB while a consumer runs v0.14.
+	ErrTooLarge = errors.New("streams: the encoded item is too large")
 	// ErrKeyLimit reports that an item would take a producer with the policy [KeepLatest] beyond [MaxLatestKeys] or
 	// [MaxLatestBytes]. An item of a known key fails only if it is larger than the item that it replaces.
 	// [Producer.Forget] makes room.
@@ -37,13 +38,15 @@ var (
 )
 
 // MaxItemBytes is the maximum size of an encoded item.
-const MaxItemBytes = 1 << 20
+const MaxItemBytes = 4 << 20
+
+const _ = uint(sizelimit.Max-MaxItemBytes) + uint(MaxItemBytes-sizelimit.Max) // the limits must be equal
 
 // Limits of a producer with the policy [KeepLatest].
 const (
 	// MaxLatestKeys is the maximum number of keys.
 	MaxLatestKeys = 1 << 16
-	// MaxLatestBytes is the maximum total size of the latest items of all keys, with up to 3 bytes of framing each.
+	// MaxLatestBytes is the maximum total size of the latest items of all keys, with up to 4 bytes of framing each.
 	MaxLatestBytes = 64 << 20
 )
 
@@ -63,17 +66,19 @@ func (e *ExistsError[T]) Is(target error) bool { return target == ErrExists }
 
 // publicError converts an error of the engine to the corresponding error of this package.
 func publicError(err error) error {
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
+	}
+	if tooLarge, ok := err.(*engine.TooLargeError); ok {
+		return fmt.Errorf("%w: %v", ErrTooLarge, tooLarge)
+	}
+	switch {
 	case errors.Is(err, engine.ErrClosed), sentinel.IsExactly(err, node.ErrClosed):
 		return ErrClosed
 	case errors.Is(err, engine.ErrOffline):
 		return ErrOffline
 	case errors.Is(err, engine.ErrFull):
 		return ErrFull
-	case errors.Is(err, engine.ErrTooLarge):
-		return ErrTooLarge
 	case errors.Is(err, engine.ErrKeyLimit):
 		return ErrKeyLimit
 	default:

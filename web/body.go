@@ -203,8 +203,12 @@ func (s *server) reserveList(ctx context.Context, size int) (free func(), err er
 	return memory.release, nil
 }
 
-// batchItemMemory is the memory for an item of a batch in addition to its text, in bytes.
-const batchItemMemory = 24
+const (
+	// batchItemMemory is the memory for an item of a batch in addition to its text, in bytes.
+	batchItemMemory = 24
+	// maxBatchItems limits that memory.
+	maxBatchItems = 1 << 20
+)
 
 // batchItems splits the body of a batch into its items. It counts them first, and reserves memory until free is called.
 func batchItems(ctx context.Context, c *call) (_ []collections.JSON, free func(), err error) {
@@ -216,8 +220,8 @@ func batchItems(ctx context.Context, c *call) (_ []collections.JSON, free func()
 		return nil, nil, invalidf("", "the body must be a JSON array of items")
 	}
 	n := body.Len()
-	if n > collections.MaxAppendBytes { // An item takes at least one byte.
-		return nil, nil, fmt.Errorf("%w: %d items take the append beyond %d bytes", groups.ErrTooLarge, n, collections.MaxAppendBytes)
+	if n > maxBatchItems {
+		return nil, nil, fmt.Errorf("%w: the batch has %d items, and the limit is %d", groups.ErrTooLarge, n, maxBatchItems)
 	}
 	free, err = c.reserveList(ctx, n*batchItemMemory)
 	if err != nil {

@@ -160,14 +160,14 @@ func TestOversizedContentIsNotDecoded(t *testing.T) {
 	must[*collections.Map[string, []struct{ A, B, C int }]](t)(collections.NewMap[string, []struct{ A, B, C int }](node, "typed"))
 	must[*collections.Log[any]](t)(collections.NewLog[any](node, "log"))
 	c := serve(t, node)
-	objects := "[" + strings.Repeat("{},", 1_100_000) + "{}]"
+	objects := "[" + strings.Repeat("{},", 2_200_000) + "{}]"
 	for request, body := range map[string]string{
 		"PUT maps/json?key=k":             objects,
 		"PUT maps/typed?key=k":            objects,
 		"POST maps/json/txn":              `{"put":` + objects + "}",
 		"POST logs/log":                   objects,
 		"POST logs/log/batch":             objects,
-		"POST functions/f/calls/1/result": `{"value":[` + objects + "," + objects + "]}",
+		"POST functions/f/calls/1/result": `{"value":` + objects + "}",
 	} {
 		var before, after runtime.MemStats
 		method, path, _ := strings.Cut(request, " ")

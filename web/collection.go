@@ -108,8 +108,8 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 		}
 	}
 	res, err := c.serveOnce(transferCtx)
-	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body.data)) >= largeValue {
-		c.collection.largeValues.record()
+	if value, _ := res.value.(storedJSON); err == nil {
+		c.collection.largeValues.record(max(len(value), len(c.body.data)))
 	}
 	return res, err
 }
@@ -117,7 +117,7 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 // reserveReadMemory reserves the memory for a page or a large value, unless the call already has it.
 func (c *call) reserveReadMemory(ctx context.Context) (err error) {
 	if c.readMemory == nil {
-		c.readMemory, err = c.memory.reserve(ctx, forResults, readMemory)
+		c.readMemory, err = c.memory.reserve(ctx, forResults, readMemory+c.collection.largeValues.extraMemory())
 	}
 	return err
 }

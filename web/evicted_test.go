@@ -32,7 +32,7 @@ func TestUnstorableResultAndUniqueJob(t *testing.T) {
 	vtime.Run(t, func(t *testing.T) {
 		c, _ := serveQueue(t, false)
 		c.want(200, `"ok":true`, "PUT", "api/queues/q/jobs/policy", `{"result_ttl":"1h"}`)
-		for status, result := range map[int]string{400: strings.Repeat("[", 200) + strings.Repeat("]", 200), 413: `"` + strings.Repeat("x", 300_000) + `"`} {
+		for status, result := range map[int]string{400: strings.Repeat("[", 200) + strings.Repeat("]", 200), 413: `"` + strings.Repeat("x", 4<<20) + `"`} {
 			c.want(200, `"ok":true`, "PUT", "api/queues/q?key=a&unique", "1")
 			_, path := c.takeJob()
 			c.want(status, `"effect":"applied"`, "POST", path+"/complete", `{"result":`+result+`}`)

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -41,7 +42,7 @@ const (
 )
 
 var defaultLimits = limits{
-	requests: 1000, subscribers: 20_000, body: 8 << 20, smallBody: 64 << 10, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
+	requests: 1000, subscribers: 20_000, body: 2 * sizelimit.Max, smallBody: 64 << 10, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
 	heartbeat: 25 * time.Second, perSecond: DefaultRateLimit, burst: 2 * DefaultRateLimit, streams: 500,
 	waiting: math.MaxInt, minWaiting: math.MaxInt, bodyWaits: 1, connections: math.MaxInt, buffers: math.MaxInt64,
 }

@@ -92,7 +92,7 @@ func TestLogAppendAndRead(t *testing.T) {
 		} {
 			c.want(outsider, 400, `"effect":"none"`, request, body)
 		}
-		if r := c.do(0, "POST logs/c", `"`+strings.Repeat("x", 1<<20)+`"`); r.status != 413 {
+		if r := c.do(0, "POST logs/c", `"`+strings.Repeat("x", 4<<20)+`"`); r.status != 413 {
 			c.t.Errorf("a large item: %d %s", r.status, r.body)
 		}
 		c.want(0, 200, `"next":5,`, "GET logs/c", "")

@@ -101,7 +101,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 		return start, c.annotate(err, false)
 	}
 	if c.collection.largeValues.recent() { // The read below may fetch a large item.
-		memory, err := c.memory.reserve(ctx, forSubscribers, turnMemory)
+		memory, err := c.memory.reserve(ctx, forSubscribers, turnMemory+c.collection.largeValues.extraMemory())
 		if err != nil {
 			return start, err
 		}
@@ -118,9 +118,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 		for first, err = range l.Read(ctx, from, collections.Next()) {
 			break
 		}
-		if len(first.Value) >= largeValue { // Otherwise sendSmallAmount would also fetch and discard it.
-			c.collection.largeValues.record()
-		}
+		c.collection.largeValues.record(len(first.Value)) // Otherwise sendSmallAmount would also fetch and discard a large item.
 	}
 	aborted := !stop()
 	switch {
@@ -184,7 +182,7 @@ func (t *logTail) takeTurn(ctx context.Context) error {
 	if !t.output.awaitRoom(ctx) {
 		return context.Cause(ctx)
 	}
-	memory, err := t.memory.reserve(ctx, forSubscribers, turnMemory)
+	memory, err := t.memory.reserve(ctx, forSubscribers, turnMemory+t.collection.largeValues.extraMemory())
 	if err != nil {
 		return err
 	}
@@ -234,9 +232,7 @@ func (t *logTail) send(item collections.Item[collections.JSON], unavailable erro
 	default:
 		return 0, unavailable
 	}
-	if len(item.Value) >= largeValue {
-		t.collection.largeValues.record()
-	}
+	t.collection.largeValues.record(len(item.Value))
 	t.from, t.next = item.Resume(), item.Offset+1
 	return t.output.add(t.from.String(), event)
 }

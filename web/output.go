@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 )
 
 const (
@@ -14,18 +16,35 @@ const (
 	// collection reserve memory for largeValuePeriod.
 	largeValue       = 128 << 10
 	largeValuePeriod = time.Minute
+	// hugeValue is the size above which readMemory and turnMemory do not cover a value.
+	hugeValue = 1 << 20
 )
 
-// occurrence records when a large value was last seen. It is safe for concurrent use.
-type occurrence struct{ last atomic.Pointer[time.Time] }
+// largeValues records when a large value and a huge value were last seen. It is safe for concurrent use.
+type largeValues struct{ large, huge atomic.Pointer[time.Time] }
 
-func (o *occurrence) record() { o.last.Store(new(time.Now())) }
-
-// recent reports whether record was called within largeValuePeriod.
-func (o *occurrence) recent() bool {
-	last := o.last.Load()
-	return last != nil && time.Since(*last) < largeValuePeriod
+// record notes a value of size bytes.
+func (v *largeValues) record(size int) {
+	if size >= largeValue {
+		v.large.Store(new(time.Now()))
+	}
+	if size > hugeValue {
+		v.huge.Store(new(time.Now()))
+	}
 }
+
+// recent reports whether a large value was seen within largeValuePeriod.
+func (v *largeValues) recent() bool { return isRecent(v.large.Load()) }
+
+// extraMemory returns the bytes that a read must reserve in addition, because it may fetch a huge value.
+func (v *largeValues) extraMemory() int {
+	if isRecent(v.huge.Load()) {
+		return 2 * sizelimit.Max
+	}
+	return 0
+}
+
+func isRecent(at *time.Time) bool { return at != nil && time.Since(*at) < largeValuePeriod }
 
 // maxPageEncoders is the number of pages that a server encodes at a time. Encoding briefly needs three times the memory of a page.
 const maxPageEncoders = 2

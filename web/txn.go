@@ -87,8 +87,8 @@ func (t *transaction) mapWrite() (w mapWrite, err error) {
 }
 
 const (
-	// maxOperations is more than the number of conditions, puts and deletes that fit into one command.
-	maxOperations = groups.MaxCallBytes / 5
+	// maxOperations limits the conditions, puts and deletes of a transaction, and thereby their memory.
+	maxOperations = 210_000
 	// operationMemory is the memory for each of them in addition to its text, in bytes.
 	operationMemory = 320
 )
@@ -103,7 +103,7 @@ func countOperations(body jsonvalue.Raw) (n int, err error) {
 		n += list.Len()
 	}
 	if n > maxOperations {
-		return 0, fmt.Errorf("%w: %d conditions, puts and deletes take the write beyond %d bytes", groups.ErrTooLarge, n, groups.MaxCallBytes)
+		return 0, fmt.Errorf("%w: the transaction has %d conditions, puts and deletes, and the limit is %d", groups.ErrTooLarge, n, maxOperations)
 	}
 	return n, nil
 }

@@ -5930,7 +5930,7 @@ class Log {
   }
 
   /**
-   * Append items atomically, up to about 1 MiB. A full log throws a LogFullError.
+   * Append items atomically, up to about 4 MiB. A full log throws a LogFullError.
    * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
   appendBatch(values, options) {

@@ -873,7 +873,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     /** Append an item. @param {T} value @param {AppendOptions} [options] */
     append(value: T, options?: AppendOptions): Promise<Span>;
     /**
-     * Append items atomically, up to about 1 MiB. A full log throws a LogFullError.
+     * Append items atomically, up to about 4 MiB. A full log throws a LogFullError.
      * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
      */
     appendBatch(values: T[], options?: AppendOptions): Promise<Span>;

@@ -148,7 +148,11 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 }
 
 func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange.Exchange, class remote.Class, each func() bool) (err error) {
-	if _, isWrite := x.(*exchange.Write); !isWrite && class != remote.Waiting {
+	if w, isWrite := x.(*exchange.Write); isWrite {
+		if err := checkSize(w, s); err != nil {
+			return err
+		}
+	} else if class != remote.Waiting {
 		pass, ok := cl.reads.Enter(ctx, abandon, false)
 		if !ok {
 			return &remote.NotStartedError{Cause: remote.ErrAbandoned}
@@ -181,6 +185,23 @@ func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s 
 	default:
 		return lostResponse{err}
 	}
+}
+
+// checkSize rejects a write that the member would reject as too large, before it is sent.
+func checkSize(x *exchange.Write, s *remote.Session) error {
+	size := 0
+	for i := range x.Commands {
+		cmd := &x.Commands[i]
+		size += cmd.Size()
+		switch {
+		case size > groups.MaxCallBytes:
+			return fmt.Errorf("collections: %w (the limit is %d bytes)", groups.ErrTooLarge, groups.MaxCallBytes)
+		case cmd.HasLargeValue() && s.MemberHasPreviousLimit():
+			return fmt.Errorf("collections: %w (the limit is 1 MiB, and 256 KiB for a job's result, because a member runs v0.14; upgrade all members)",
+				groups.ErrTooLarge)
+		}
+	}
+	return nil
 }
 
 // CallError returns the error of a call that has failed with cause. maybeApplied reports whether a write may have taken

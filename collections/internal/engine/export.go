@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -231,7 +232,7 @@ func (c *Collection) importedValue(typ, data string) (_ replica.Text, err error)
 // maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte
 // can include all field names of a type, but the codec limits it to about 1 KiB.
 func maxExportLine(keyType, valueType string) int {
-	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100)
+	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100, math.MaxInt/groups.MaxCallBytes)
 }
 
 // jsonConverter converts elements to and from JSON, using the type descriptions of a schema.

@@ -10,6 +10,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
@@ -101,7 +102,7 @@ var Methods = map[method]func() Exchange{
 }
 
 // maxWireText limits the strings in exchanges, in bytes.
-const maxWireText = 2 << 20
+const maxWireText = 2 * sizelimit.Max
 
 // RequestMessage is an encoded request.
 type RequestMessage struct {

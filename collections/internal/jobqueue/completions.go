@@ -11,14 +11,15 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 )
 
 // A member completes jobs in batches. A batch of claims includes the pending completions, so a busy pool needs one commit for
 // a job of each worker. A separate goroutine sends the other batches, one at a time.
 
 // maxBatchedCompletion is the size of the largest operation in a batch of completions, in bytes. A full batch fits into one
-// call of the group, together with claims.
-const maxBatchedCompletion = groups.MaxCallBytes / claiming.MaxBatch / 2
+// call of any release, together with claims.
+const maxBatchedCompletion = sizelimit.Previous / claiming.MaxBatch / 2
 
 // completion is a command that waits for the next batch.
 type completion struct {

@@ -50,10 +50,22 @@ func (j *ClaimedJob) completeOp() replica.Op {
 
 // complete settles the job with operations that start with completeOp, unless its result cannot be stored.
 func (j *ClaimedJob) complete(ctx context.Context, ops ...replica.Op) error {
-	if cause := j.resultError(); cause != nil {
-		return j.claimer.rejectResult(ctx, cause, func() error { return j.Fail(ctx, cause) })
+	cause := j.resultError()
+	if cause == nil {
+		err := j.settle(ctx, ops...)
+		if !isResultRejected(err, ops[0]) {
+			return err
+		}
+		cause = Permanent(err)
 	}
-	return j.settle(ctx, ops...)
+	return j.claimer.rejectResult(ctx, cause, func() error { return j.Fail(ctx, cause) })
+}
+
+// isResultRejected reports whether the group has rejected a completion with a large result as too large, which it does while a
+// member runs v0.14. A retry would run the job again, and fail in the same way.
+func isResultRejected(err error, complete replica.Op) bool {
+	cmd := replica.Command{Do: []replica.Op{complete}}
+	return errors.Is(err, groups.ErrTooLarge) && cmd.HasLargeValue()
 }
 
 // rejectResult calls fail, which makes a dead letter of a job whose result cannot be stored, and returns the error for the worker.
@@ -97,7 +109,12 @@ func (w jobWriter) CompleteLease(ctx context.Context, token string, result json.
 	if err != nil {
 		return err
 	}
-	return w.ApplyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.CompleteWithResultOp(j, encoded) }, enqueues...)
+	complete := func(j replica.JobRef) replica.Op { return replica.CompleteWithResultOp(j, encoded) }
+	err = w.ApplyToLease(ctx, token, complete, enqueues...)
+	if isResultRejected(err, complete(replica.JobRef{})) {
+		return w.completeWithoutResult(ctx, token, err, next)
+	}
+	return err
 }
 
 // completeWithoutResult implements CompleteLease for a result that cannot be stored because of cause.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
@@ -15,7 +16,7 @@ const (
 	minBatch = 64 << 10
 	MaxBatch = 1 << 20
 	// MaxResponse limits the records in a response, in bytes.
-	MaxResponse = 4 << 20
+	MaxResponse = 2 * sizelimit.Max
 )
 
 // Batch reads a batch of items.

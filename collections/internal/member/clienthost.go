@@ -218,7 +218,11 @@ func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.M
 		ctx = tracing.Forward(p.Context(ctx), p)
 	}
 	response := &exchange.ResponseMessage{X: request.X}
-	if err := h.Perform(ctx, request.Digest, request.X, func() error { return send(response) }); err != nil {
+	perform := h.Perform
+	if remote.ClientHasPreviousLimit(ctx) {
+		perform = h.performForPrevious
+	}
+	if err := perform(ctx, request.Digest, request.X, func() error { return send(response) }); err != nil {
 		response.Err = exchange.MemberErrorOf(err)
 	}
 	return response

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 )
 
 // earlyClaim is the claim of a client that waits for a job. A push on the same proxy proposes it together with its own command,
@@ -100,5 +100,8 @@ func mayIncludeClaim(cmd *replica.Command) bool {
 		return false
 	}
 	op := &cmd.Do[0]
-	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size()+len(op.Key) <= groups.MaxCallBytes/2
+	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size()+len(op.Key) <= maxEarlyPushBytes
 }
+
+// maxEarlyPushBytes limits a push that includes a claim, so that both fit into one call of any release.
+const maxEarlyPushBytes = sizelimit.Previous / 2

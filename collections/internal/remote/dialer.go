@@ -134,7 +134,8 @@ func (l *clientLink) run() {
 	n.Host.Protect(l.peer, tag)
 	defer n.Host.Unprotect(l.peer, tag)
 	l.stream = stream
-	l.writer = link.NewWriter(stream, writerConfig(l.dialer.node, MaxRequest))
+	maxRequest, _ := frameLimits(stream)
+	l.writer = link.NewWriter(stream, writerConfig(l.dialer.node, maxRequest))
 	l.handshake = handshake.Context{Purpose: proofPurpose, Network: n.Network, Initiator: n.ID(), Acceptor: l.peer, NonceI: handshake.NewNonce()}
 	l.writer.Control(header{kind: frameHello}.with(&control{nonce: l.handshake.NonceI}))
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
@@ -21,15 +22,30 @@ import (
 const protocolClients = "collections/1"
 
 const (
-	// MaxRequest and MaxResponse limit the size of a request, and of a chunk or a response, in bytes.
-	MaxRequest  = 3 << 20
-	MaxResponse = 12 << 20
+	// MaxRequest and MaxResponse limit the size of a request, and of a chunk or a response, in bytes. A response can have a
+	// full page followed by a change, whose old and new values may each have twice the size of a write.
+	MaxRequest  = sizelimit.Max + 2<<20
+	MaxResponse = 7 * sizelimit.Max
+	// These are the same limits in v0.14.
+	previousMaxRequest  = 3 << 20
+	previousMaxResponse = 12 << 20
 
 	// maxReason limits the texts that explain a state or a rejection, in bytes.
 	maxReason = 4096
 	// maxRoundTrip limits the round trip that a member reports.
 	maxRoundTrip = time.Minute
 )
+
+// hasPreviousLimit reports whether the peer of a link runs v0.14.
+func hasPreviousLimit(s transport.Stream) bool { return sizelimit.IsPrevious(s.PeerVersions().Max) }
+
+// frameLimits returns the sizes up to which the peer of a link accepts requests and responses.
+func frameLimits(s transport.Stream) (request, response int) {
+	if hasPreviousLimit(s) {
+		return previousMaxRequest, previousMaxResponse
+	}
+	return MaxRequest, MaxResponse
+}
 
 // handshakeTimeout returns how long either side waits for the first frame or for a session to be accepted.
 func handshakeTimeout(h transport.Host, peer id.PeerID) time.Duration {

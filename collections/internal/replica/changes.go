@@ -44,6 +44,8 @@ const (
 	maxChanges     = 16 << 10 // maximum number of retained changes
 	maxChangeBytes = 4 << 20  // maximum memory of the retained changes, in bytes
 
+	largeChangeBytes = maxChangeBytes / 2
+
 	maxBlockLen   = maxChanges / 64     // maximum number of changes in a block
 	maxBlockBytes = maxChangeBytes / 64 // memory of a block, in bytes, at which a new block is started
 )
@@ -56,6 +58,11 @@ type changeLog struct {
 	len    int    // number of changes in all blocks
 	size   int    // memory of all blocks, in bytes
 	extra  int    // bytes by which the limits are raised; see RetainMore
+	// large is the latest change above largeChangeBytes. It does not count toward the limit, which it may exceed on its own.
+	large struct {
+		block *block
+		size  int
+	}
 	// replaced is the total size of the old values of all changes, in bytes.
 	replaced int64
 	// dropped holds the shifts of dropped changes, for the listings of a list.
@@ -81,7 +88,10 @@ func (c *changeLog) add(x *Change) *Change {
 	c.len++
 	c.replaced += int64(len(x.Old.Data))
 	kept := &b.list[len(b.list)-1]
-	for c.size > maxChangeBytes+c.extra || c.len > maxChanges+c.extra/changeOverhead {
+	if size > largeChangeBytes {
+		c.large.block, c.large.size = b, size
+	}
+	for c.size-c.large.size > maxChangeBytes+c.extra || c.len > maxChanges+c.extra/changeOverhead {
 		c.drop()
 	}
 	return kept
@@ -114,6 +124,9 @@ func (c *changeLog) drop() {
 	c.dropped.add(b.list)
 	c.floor = b.list[len(b.list)-1].Version
 	c.size, c.len = c.size-b.size, c.len-len(b.list)
+	if c.large.block == b {
+		c.large.block, c.large.size = nil, 0
+	}
 	c.blocks[0] = nil
 	c.blocks = c.blocks[1:]
 	if len(c.blocks) > 0 && !b.shared.Load() { // the last block holds the result of add

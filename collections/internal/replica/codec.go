@@ -32,7 +32,7 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	dst, err := c.appendBody(dst, v)
 	start := len(dst)
-	switch format := max(v.Format, v.Identity.format()); {
+	switch format := max(v.Format, v.Identity.format(), v.sizeFormat()); {
 	case err != nil:
 		return dst, err
 	case format != 0:

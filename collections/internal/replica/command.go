@@ -105,8 +105,8 @@ type Command struct {
 	// managed. Like Managed, Identity is not part of the codec's description.
 	Identity *Identity `mosaik:"-"`
 
-	// Format raises the format of the collection, unless it is zero. The codec raises it to what Identity needs. It is not
-	// part of the codec's description either.
+	// Format raises the format of the collection, unless it is zero. The codec raises it to what Identity and Do need. It is
+	// not part of the codec's description either.
 	Format Format `mosaik:"-"`
 }
 
@@ -118,6 +118,20 @@ func NewCommand(typ uint64, ops ...Op) Command {
 		c.Managed = c.Managed || ops[i].Act > lastV3
 	}
 	return c
+}
+
+// Size returns the total length of the strings in the command's checks and operations, in bytes.
+func (c *Command) Size() (n int) {
+	for _, check := range c.If {
+		n += len(check.Key)
+		if check.Value != nil {
+			n += len(*check.Value)
+		}
+	}
+	for i := range c.Do {
+		n += c.Do[i].Size()
+	}
+	return n
 }
 
 // Pushes reports whether an action adds a row to a queue or replaces one.

@@ -3,7 +3,9 @@ package replica
 import (
 	"slices"
 
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // Format is the level of a collection's state and commands. It only increases, with a command that has a higher
@@ -31,15 +33,18 @@ const (
 	Format7 Format = 7
 	// Format8 adds the digests of steps and UpdateEntry.
 	Format8 Format = 8
+	// Format9 adds large values; see [Command.HasLargeValue]. Only a command with such a value raises a collection to it, because
+	// that excludes v0.14.
+	Format9 Format = groupformat.LargeValues
 
-	// LatestFormat is the format to which collections are converted.
+	// LatestFormat is the format to which all collections are converted.
 	LatestFormat = Format8
 )
 
 // Fields implements [wirefmt.Message].
 func (f *Format) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, f)
-	if *f < Format5 || *f > LatestFormat {
+	if *f < Format5 || *f > Format9 {
 		c.Fail("unknown format %d", *f)
 	}
 }
@@ -108,10 +113,40 @@ func (o *Identity) format() Format {
 	}
 }
 
+// previousMaxResult is the MaxResultSize of v0.14.
+const previousMaxResult = groupformat.MaxSmallCall
+
+// HasLargeValue reports whether a command has an operation or a job's result that exceeds the limits of v0.14. The codec gives such
+// a command Format9.
+func (c *Command) HasLargeValue() bool {
+	for i := range c.Do {
+		if op := &c.Do[i]; op.Size() > sizelimit.Previous || (op.Act == Complete && len(op.Value) > previousMaxResult) {
+			return true
+		}
+	}
+	return false
+}
+
+// sizeFormat returns the lowest [Command.Format] that allows the size of a command's values.
+func (c *Command) sizeFormat() Format {
+	if c.HasLargeValue() {
+		return Format9
+	}
+	return 0
+}
+
+// maxMergedSize returns the size in bytes up to which a value preserves unknown fields. Replicas must agree on it.
+func (f Format) maxMergedSize() int {
+	if f < Format9 {
+		return 2 * sizelimit.Previous
+	}
+	return maxTextSize
+}
+
 // NeedsConversion reports whether a version 2 replica would execute the command, but ignore a part of its meaning: its Identity,
 // the type that must hold a removed JSON value, or the import of a failed job.
 func (c *Command) NeedsConversion() bool {
-	return c.Identity != nil || c.Managed || slices.ContainsFunc(c.Do, func(op Op) bool {
+	return c.Identity != nil || c.Managed || c.HasLargeValue() || slices.ContainsFunc(c.Do, func(op Op) bool {
 		removes := op.Act == PopMin || op.Act == PopMax || op.Act == Remove
 		return (removes && op.Value != "") || (op.Act == Push && op.To == TopPriority)
 	})

@@ -4,11 +4,12 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // maxSegmentSize is an upper bound on the size of a part or a tail, in bytes.
-const maxSegmentSize = 2 * maxPartSize
+const maxSegmentSize = 2 * max(maxPartSize, sizelimit.Max)
 
 // fields reads or writes a log without the content of its parts.
 func (l *Log) fields(c *wirefmt.Coder) {

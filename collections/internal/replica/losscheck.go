@@ -18,7 +18,7 @@ func (a Action) ReplacesValue() bool { return a.has(replacesValue) }
 // FieldLoss returns an error if a command would now lose fields; see [Versions.NeedsCheck]. It does not change the replica. It
 // checks the operations up to the first that makes the keys or indexes of the later ones depend on the state.
 func (r *Replica) FieldLoss(c *Command) error {
-	typ := r.schema.find(c.Type)
+	typ, format := r.schema.find(c.Type), max(r.format, c.sizeFormat())
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, new(Result)) {
 			return nil
@@ -45,7 +45,7 @@ func (r *Replica) FieldLoss(c *Command) error {
 			old = v
 		}
 		var err error
-		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}); err != nil {
+		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}, format); err != nil {
 			return err
 		}
 	}
@@ -58,11 +58,11 @@ var (
 )
 
 // checkedMerge is mergeFields with an error for a loss, if the type of next needs a check.
-func (s *Schema) checkedMerge(old, next Value) (_ Value, err error) {
+func (s *Schema) checkedMerge(old, next Value, format Format) (_ Value, err error) {
 	if old.Type == 0 || next.Type == 0 || !s.versions.NeedsCheck(s.digests[next.Type-1]) {
 		return next, nil
 	}
-	m := s.mergeFields(old, next)
+	m := s.mergeFields(old, next, format)
 	switch {
 	case m.dropsFields && lacksRoom(s.Types):
 		err = errNoRoom
@@ -123,6 +123,9 @@ func (r *Replica) TxnFieldLoss(at LogPosition, c *Command) error {
 		for _, v := range r.List().All() {
 			r.forget(removedValue{Value: v}, errCleared)
 		}
+	}
+	if c.HasLargeValue() { // the codec has not set the format yet
+		r.raiseFormat(Format9)
 	}
 	r.Apply(at, c)
 	return r.probe.err

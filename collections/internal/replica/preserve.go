@@ -56,9 +56,9 @@ func (r *Replica) preserveFields(key string, old, next Value) Value {
 		r.removed = slices.Delete(r.removed, i, i+1)
 	}
 	if r.probe != nil && r.probe.err == nil {
-		_, r.probe.err = r.schema.checkedMerge(old, next)
+		_, r.probe.err = r.schema.checkedMerge(old, next, r.format)
 	}
-	return r.schema.mergeFields(old, next).Value
+	return r.schema.mergeFields(old, next, r.format).Value
 }
 
 // merged is the result of mergeFields.
@@ -72,7 +72,7 @@ type merged struct {
 
 // mergeFields returns next, extended by the fields of old that the type of next cannot hold. The result has a type that
 // can hold all fields. If the schema has no such type, mergeFields returns next unchanged.
-func (s *Schema) mergeFields(old, next Value) merged {
+func (s *Schema) mergeFields(old, next Value, format Format) merged {
 	oldType, nextType := s.Type(old.Type), s.Type(next.Type)
 	if conv := conversionOf(oldType, nextType); old.Type == next.Type || conv.err != nil || conv.fits(old.Data) {
 		return merged{Value: next}
@@ -103,7 +103,7 @@ func (s *Schema) mergeFields(old, next Value) merged {
 			before = string(b)
 		}
 		b, err := into.merge.Append(nil, []byte(next.Data), []byte(before))
-		if err == nil && len(b) <= maxTextSize {
+		if err == nil && len(b) <= format.maxMergedSize() {
 			return merged{Value: Value{string(b), typ}, merger: into.merge, before: before}
 		}
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -245,5 +246,25 @@ func TestCheckAgainstLargerType(t *testing.T) {
 	res := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})
 	if res.Problem != None || v.Len() != 0 {
 		t.Errorf("problem %d, and %d rows are left", res.Problem, v.Len())
+	}
+}
+
+// The entries of earlier releases replay as before: their merged values are limited to 2 MiB.
+func TestMergedSizeDependsOnFormat(t *testing.T) {
+	t.Parallel()
+	type before struct{ A string }
+	type after struct{ A, B string }
+	const size = 1 << 20
+	text := strings.Repeat("x", size)
+	for format, keeps := range map[Format]bool{Format8: false, Format9: true} {
+		v := versionedReplica{t, New(KindTable)}
+		v.Apply(LogPosition{Version: 1}, &Command{Format: format})
+		declareVersion[before](v)
+		declareVersion[after](v)
+		writeValue(v, after{B: text}, Op{Act: Put})
+		writeValue(v, before{A: text}, Op{Act: Put})
+		if row, _ := v.Table().Get(""); (len(row.Value.Data) > 2*size) != keeps {
+			t.Errorf("in format %d, the value has %d bytes", format, len(row.Value.Data))
+		}
 	}
 }

@@ -365,9 +365,14 @@ func TestChangeLogIsBounded(t *testing.T) {
 	if got, ok := c.after(3 * maxChanges); !ok || len(got) != 0 {
 		t.Errorf("%d changes after the last version, want 0", len(got))
 	}
-	c.add(&Change{Version: 3*maxChanges + 1, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
-	if got, ok := c.after(3*maxChanges + 1); !ok || len(got) != 0 || c.len != 0 {
-		t.Errorf("a change that is too large is kept: %v %d %d", ok, len(got), c.len)
+	for v := uint64(3*maxChanges + 1); v <= 3*maxChanges+2; v++ {
+		c.add(&Change{Version: v, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
+		if got, ok := c.after(v - 1); !ok || len(got) != 1 {
+			t.Errorf("the latest large change is not kept: %v %d", ok, len(got))
+		}
+	}
+	if c.len != 1 {
+		t.Errorf("%d changes are kept, want only the latest large one", c.len)
 	}
 }
 

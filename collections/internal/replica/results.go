@@ -6,12 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 const (
-	// MaxResultSize limits CompletedJob.Result, in bytes.
-	MaxResultSize = 256 << 10
+	// MaxResultSize limits CompletedJob.Result, in bytes. It leaves room for the rest of the command.
+	MaxResultSize = sizelimit.Max - 4096
 	// completedJobOverhead is what a completed job counts toward ResultPolicy.MaxBytes in addition to its strings.
 	completedJobOverhead = 128
 	// maxOverflowBytes limits the size of resultStore.overflow.
@@ -95,7 +96,7 @@ func (s *resultStore) trim(now int64, p ResultPolicy) {
 	if p.TTL == 0 {
 		limit = math.MaxInt64
 	}
-	for at, key := earliest(&s.jobs.due); at != 0 && (at <= now || s.size > limit); at, key = earliest(&s.jobs.due) {
+	for at, key := earliest(&s.jobs.due); at != 0 && (at <= now || (s.size > limit && !s.isOnlyLargeResult(key))); at, key = earliest(&s.jobs.due) {
 		if at > now {
 			s.dropped++
 			s.addToOverflow(key, at)
@@ -112,6 +113,13 @@ func (s *resultStore) trim(now int64, p ResultPolicy) {
 			return
 		}
 	}
+}
+
+// isOnlyLargeResult reports whether the store has only the job with a key, and that job's result needs Format9. Such a result may
+// exceed ResultPolicy.MaxBytes on its own, and must not be dropped before anybody can read it.
+func (s *resultStore) isOnlyLargeResult(key string) bool {
+	j, _ := s.get(key)
+	return s.jobs.len() == 1 && len(j.Result) > previousMaxResult
 }
 
 // addToOverflow copies a job to the overflow if it is newer than the job that expires last.

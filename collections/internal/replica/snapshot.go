@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
@@ -190,8 +191,8 @@ func (r *Replica) versionFields(c *wirefmt.Coder, version *uint8) {
 // timeField reads or writes a time on the group's clock, which may be zero.
 func timeField(c *wirefmt.Coder, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
-// maxTextSize is the maximum length of a key or a value, in bytes. A command cannot hold more.
-const maxTextSize = 2 << 20
+// maxTextSize is the maximum length of a key or a value, in bytes. It allows for the fields that a write preserves.
+const maxTextSize = 2 * sizelimit.Max
 
 func (v *Value) fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &v.Type)

@@ -203,13 +203,13 @@ class BackendTest(unittest.TestCase):
 
     def test_many_children(self):
         app, task = self.app(), celery.uuid()
-        children = [app.AsyncResult(f"{i:01000}") for i in range(1500)]
+        children = [app.AsyncResult(f"{i:01000}") for i in range(6000)]
         request = Context(id=task)
         request.children.extend(children)
         with self.assertLogs("mosaik", "WARNING"):
             app.backend.mark_as_done(task, 1, request)
         self.assertEqual(app.AsyncResult(task).get(TIMEOUT), 1)
-        self.assertEqual(app.AsyncResult(task).children, children[:750])
+        self.assertEqual(app.AsyncResult(task).children, children[:3000])
 
     def test_rpc_is_rejected(self):
         self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")

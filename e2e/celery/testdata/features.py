@@ -30,7 +30,7 @@ from support import (
 )
 
 POOL, NAME = sys.argv[1], "main@test"
-MAX_BYTES = 1_000_000
+MAX_BYTES = 4_000_000
 REPLY = {"destination": [NAME], "reply": True, "timeout": TIMEOUT}
 
 

@@ -43,7 +43,7 @@ const cases = {
   async own_errors() {
     await log.setRetention({ keepBytes: 10_000, keepUnread: true });
     await log.cursor("slow").seek("oldest");
-    const values = [...times(20, (i) => String(i).padStart(1000)), "x".repeat(2_000_000)];
+    const values = [...times(20, (i) => String(i).padStart(1000)), "x".repeat(5_000_000)];
     const append = (value) => log.append(value).catch((e) => e);
     // The first item goes alone, because a log without unread items accepts an append of any size.
     const results = [await append(values[0]), ...(await Promise.all(values.slice(1).map(append)))];

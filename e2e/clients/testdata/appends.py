@@ -146,7 +146,7 @@ async def own_errors() -> None:
     """An oversized item and a log that is nearly full fail only the appends that would fail alone."""
     await log.set_retention(keep_bytes=10_000, keep_unread=True)
     await log.cursor("slow").seek("oldest")
-    values = [f"{i:1000}" for i in range(20)] + ["x" * 2_000_000]
+    values = [f"{i:1000}" for i in range(20)] + ["x" * 5_000_000]
     *results, oversized = await asyncio.gather(*map(log.append, values), return_exceptions=True)
     assert isinstance(oversized, mosaik.Error) and oversized.status == 413, oversized
     accepted = {r.first: value for r, value in zip(results, values) if not isinstance(r, BaseException)}

@@ -16,7 +16,7 @@ const pool = queue.runPool(
     if (job.value === "last" && !isDeepStrictEqual(job.trace, trace))
       throw new PermanentError("the follow-up job has no trace");
     if (job.value === "deep") return JSON.parse("[".repeat(200) + "]".repeat(200));
-    return job.value === "object" ? new Map() : job.value === "large" ? "x".repeat(300_000) : [job.value];
+    return job.value === "object" ? new Map() : job.value === "large" ? "x".repeat(5_000_000) : [job.value];
   },
   { signal: stop.signal },
 );

@@ -19,7 +19,7 @@ def handle(job: mosaik.Job) -> object:
         job.done_and_enqueue(mosaik.JobSpec("last", key="next"), result="chained")
     if job.value == "last" and job.trace != trace:
         raise mosaik.PermanentError(f"the follow-up job has the trace {job.trace}")
-    return {"object": object(), "large": "x" * 300_000, "deep": deep}.get(job.value, [job.value])
+    return {"object": object(), "large": "x" * 5_000_000, "deep": deep}.get(job.value, [job.value])
 
 
 def error_of(key: str) -> mosaik.Error:

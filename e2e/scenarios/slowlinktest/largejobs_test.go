@@ -60,7 +60,7 @@ func TestLargeJobs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := testnet.Simulated(t, 1, testnet.Patience(3*time.Minute))
+				net := testnet.Simulated(t, 1, testnet.Patience(10*time.Minute))
 				var traffic, handled atomic.Int64
 				net.Add(countTraffic(&traffic))
 				net.DiscoverAll(t.Context())
@@ -85,7 +85,7 @@ func TestLargeJobs(t *testing.T) {
 							t.Error(err)
 						}
 					})
-					time.Sleep(25 * time.Second)
+					time.Sleep(100 * time.Second)
 				}
 				net.WaitFor("all jobs have run", func() bool { return handled.Load() >= largeJobs })
 				time.Sleep(30 * time.Second) // The responses to the completions arrive.

@@ -1,6 +1,7 @@
 package slowlinktest
 
 import (
+	"slices"
 	"bytes"
 	"cmp"
 	"context"
@@ -21,7 +22,7 @@ const (
 	bulkSize  = 6_000_000
 	itemSize  = 50_000
 	items     = bulkSize / itemSize
-	largeSize = 1_000_000
+	largeSize = 4_000_000
 
 	transferTimeout = 4 * time.Minute
 )
@@ -48,6 +49,7 @@ var kinds = []struct {
 	prepare       func(*lab) transfer
 }{
 	{"import", true, (*lab).importItems},
+	{"command", true, (*lab).largeCommand},
 	{"put", false, (*lab).largePut},
 	{"scan", false, (*lab).scan},
 	{"watch", false, (*lab).watch},
@@ -119,16 +121,20 @@ func (l *lab) importItems() transfer {
 }
 
 func (l *lab) largePut() transfer {
-	const count = 2
 	l.openMap()
 	client := l.mapClient()
-	return transfer{edge, count * largeSize, func(ctx context.Context) error {
-		for i := range count {
-			if _, err := client.Put(ctx, i, noise[:largeSize]); err != nil {
-				return err
-			}
-		}
-		return nil
+	return transfer{edge, largeSize, func(ctx context.Context) error {
+		_, err := client.Put(ctx, 0, noise[:largeSize])
+		return err
+	}}
+}
+
+// largeCommand writes at a follower, which sends the command to the leader and then receives it in the log.
+func (l *lab) largeCommand() transfer {
+	replica := l.openMap()[l.follower]
+	return transfer{l.follower, 2 * largeSize, func(ctx context.Context) error {
+		_, err := replica.Put(ctx, 0, noise[:largeSize])
+		return err
 	}}
 }
 
@@ -210,8 +216,8 @@ func (l *lab) stream() transfer {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		sender.Go(func() {
-			for at := 0; at < bulkSize; at += size {
-				if err := producer.Send(ctx, noise[at:][:size]); err != nil {
+			for item := range slices.Chunk(noise, size) {
+				if err := producer.Send(ctx, item); err != nil {
 					cancel(err)
 					return
 				}
@@ -222,7 +228,7 @@ func (l *lab) stream() transfer {
 			if err != nil {
 				return err
 			}
-			if !bytes.Equal(got, noise[at:][:size]) {
+			if !bytes.Equal(got, noise[at:min(at+size, bulkSize)]) {
 				return fmt.Errorf("item %d is missing or damaged", at/size)
 			}
 		}
@@ -231,7 +237,7 @@ func (l *lab) stream() transfer {
 }
 
 func (l *lab) largeReply() transfer {
-	const size = 4 * largeSize
+	const size = largeSize
 	// The timeout of a call is the caller's deadline, which progress does not extend.
 	caller := must(functions.NewCaller[int, []byte](l.Node(edge), "bytes", functions.Timeout(transferTimeout)))(l.t)
 	return transfer{edge, size, func(ctx context.Context) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/link"
@@ -26,11 +27,11 @@ const Version = 1
 
 // Limits on the wire.
 const (
-	MaxMessage = 4 << 20      // bytes of a request, a response or a stream item
-	MaxPart    = 32 << 10     // bytes of a message in one frame; larger messages are split and interleaved
-	MaxType    = 64<<10 + 128 // bytes of a type: the codec's name and the description
-	MaxText    = 4 << 10      // bytes of an error's message
-	MaxDetail  = 24 << 10     // bytes of an encoded error
+	MaxMessage = sizelimit.Max // bytes of a request, a response or a stream item
+	MaxPart    = 32 << 10      // bytes of a message in one frame; larger messages are split and interleaved
+	MaxType    = 64<<10 + 128  // bytes of a type: the codec's name and the description
+	MaxText    = 4 << 10       // bytes of an error's message
+	MaxDetail  = 24 << 10      // bytes of an encoded error
 	MaxFrame   = 2*MaxType + 256
 
 	MaxBindings = 8 << 20 // total BindingSize of a link

@@ -23,6 +23,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 )
 
 const (
@@ -49,8 +50,8 @@ var frameOrder = map[byte]int{kindHeader: 1, kindPart: 2, kindPartData: 2, kindP
 
 // Size limits of a frame's content, in bytes.
 const (
-	chunkSize      = 256 << 10 // size of the state chunks that the writer produces
-	maxContentSize = 4 << 20   // largest content that the reader accepts
+	chunkSize      = 256 << 10         // size of the state chunks that the writer produces
+	maxContentSize = 2 * sizelimit.Max // largest content that the reader accepts; a call with its type must fit
 )
 
 // Limits on the values in a backup.

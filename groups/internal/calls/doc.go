@@ -22,7 +22,8 @@ type Env struct {
 // Settings holds the configuration of a member.
 type Settings struct {
 	Self            id.PeerID
-	MaxEntryBytes   int           // limit on the payloads in one log entry, and on one call
+	MaxEntryBytes   int           // limit on the payloads that are batched into one log entry
+	MaxCallBytes    int           // limit on one call, if that is higher
 	MaxPendingCalls int           // limit on the number of calls in a session
 	MaxPendingBytes int           // limit on their total size
 	MaxQueueBytes   int           // limit on the calls in the leader's queue; zero means 64 MiB
@@ -47,4 +48,9 @@ type Engine interface {
 	Member() uint64            // the member's ID in that history
 	Send(to id.PeerID, m wire.Message)
 	Out() *Outcomes // results for the driver, delivered with the next flush
+}
+
+// TooLarge reports whether a payload exceeds the limit on one call.
+func (s *Settings) TooLarge(payload []byte) bool {
+	return len(payload) > max(s.MaxCallBytes, s.MaxEntryBytes)
 }

@@ -54,6 +54,7 @@ func (s *Session) Detached() Load { return s.detached }
 type Path struct {
 	Member, Leader, Term, Bond uint64
 	Confirms                   bool // this member would respond to a read round of the leader; set only for reads
+	DropsLarge                 bool // the leader drops the calls above MaxEntryBytes without a response
 }
 
 const (
@@ -72,7 +73,7 @@ func (s *Session) Submit(c *Call) {
 		}
 	}
 	switch {
-	case len(payload) > s.MaxEntryBytes:
+	case s.TooLarge(payload):
 		s.Fail(c, FailedTooLarge)
 		return
 	case len(s.calls) >= s.MaxPendingCalls || (s.bytes > 0 && s.bytes+len(payload) > s.MaxPendingBytes):
@@ -329,12 +330,16 @@ func (s *Session) Flush(leader id.PeerID, at Path) {
 		s.rewind(0)
 		s.path, s.window = at, sendWindow{}
 	}
-	for s.next < len(s.calls) && s.window.hasRoom(s.inFlightBytes) {
+	sendable := len(s.calls)
+	if at.DropsLarge {
+		sendable = s.rejectLarge()
+	}
+	for s.next < sendable && s.window.hasRoom(s.inFlightBytes) {
 		m := s.forward()
 		limit := s.window.messageSize()
 		size := 0
 		begin, end := s.next, s.next
-		for ; end < len(s.calls) && (end == begin || size+len(s.calls[end].item.Payload) <= limit); end++ {
+		for ; end < sendable && (end == begin || size+len(s.calls[end].item.Payload) <= limit); end++ {
 			c := &s.calls[end]
 			c.sent = true
 			m.Ack = m.Ack || (c.feed && c.call != nil)
@@ -346,6 +351,30 @@ func (s *Session) Flush(leader id.PeerID, at Path) {
 		s.window.sent(s.Engine.Now(), s.base+uint64(end)-1)
 		s.Engine.Send(leader, m)
 	}
+}
+
+// rejectLarge fails the unsent calls above MaxEntryBytes. It returns the index of the first such call that an earlier leader may
+// have accepted, or the number of calls.
+func (s *Session) rejectLarge() int {
+	for i := s.next; i < len(s.calls) && s.bytes > s.MaxEntryBytes; {
+		switch c := s.calls[i]; {
+		case len(c.item.Payload) <= s.MaxEntryBytes:
+			i++
+		case c.sent:
+			return i
+		default:
+			s.drop(i)
+			if c.call != nil {
+				s.Fail(c.call, FailedTooLarge)
+			}
+		}
+	}
+	return len(s.calls)
+}
+
+// Blocked reports whether the oldest call is one that the leader would drop. Unless the log already has it, no later call can follow.
+func (s *Session) Blocked() bool {
+	return s.path.DropsLarge && len(s.calls) > 0 && len(s.calls[0].item.Payload) > s.MaxEntryBytes
 }
 
 // forward returns a message for the calls from next onward. Without items, the message is a probe.

@@ -25,7 +25,8 @@ func (e callsEnv) Out() *calls.Outcomes { return &e.out.Outcomes }
 func newCallsEnv(e *env) *calls.Env {
 	c := &e.cfg
 	return &calls.Env{Engine: callsEnv{e}, Settings: calls.Settings{
-		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
+		Self: c.Self, MaxEntryBytes: int(c.MaxEntryBytes), MaxCallBytes: int(c.MaxCallBytes),
+		MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
 		MaxQueueBytes: c.MaxQueueBytes, Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
 		AcceptDuplicates: c.Bugs.AcceptDuplicates, AcceptGaps: c.Bugs.AcceptGaps, JoinSentReads: c.Bugs.JoinSentReads,
 	}}
@@ -56,6 +57,9 @@ func (r *Replica) tickSession() {
 		r.checkSession()
 	}
 	leader, ok := r.leaderForCalls()
+	if ok {
+		r.unblockSession(leader)
+	}
 	// Calls must also time out under a leader that cannot commit them, because a seeded history lacks members or disks are stalled.
 	canCommit := ok && !r.awaitingMembers() && r.monitor.blocked.since == 0
 	r.session.Tick(leader, canCommit, max(r.leaderlessSince(), r.monitor.blocked.since))

@@ -246,7 +246,7 @@ func TestFeedsAreAppliedAtAcknowledgedIndex(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCluster()
 		entry := rapid.SampledFrom([]int{100, 1 << 20}).Draw(rt, "entry")
-		c.configure = func(cfg *Config) { cfg.MaxEntryBytes = entry }
+		c.configure = func(cfg *Config) { cfg.MaxEntryBytes = int32(entry) }
 		c.formGroup("a", "b", "c", "d")
 		acked := make(map[string]Index) // index that the leader acknowledged, by call
 		applied := make(map[string]Index)

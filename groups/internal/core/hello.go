@@ -76,7 +76,8 @@ func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 		r.joiner.lastNonces[peerID] = p.hello.Nonce
 		r.joiner.recordVanished(peerID, p.hello)
 	}
-	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference, zone: p.zone}
+	*p = peer{lastSeen: r.now, commandType: p.commandType, previousLimit: p.previousLimit,
+		condition: p.condition, preference: p.preference, zone: p.zone}
 	r.membersChanged()
 	r.leader.probe(peerID)
 	r.comparer.onPeerDown(peerID)

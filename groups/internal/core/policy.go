@@ -40,6 +40,7 @@ const (
 	PartMaxVoters
 	PartMerge
 	PartAvailable
+	PartLargeValues // adds wire.LargeValues to the types, whatever PolicyUpdate.Policy holds
 )
 
 // PolicyUpdate sets the fields of a policy that Parts selects to their values in Policy.
@@ -61,6 +62,9 @@ func (u *PolicyUpdate) ApplyTo(p Policy) Policy {
 	}
 	if u.Parts&PartAvailable != 0 {
 		p.Available = u.Policy.Available
+	}
+	if u.Parts&PartLargeValues != 0 {
+		p.Types = p.Types.WithLargeValues()
 	}
 	return p
 }
@@ -98,7 +102,8 @@ const policyRetryInterval = 300 * time.Millisecond
 // process takes the next step of a policy change.
 func (pm *policyManager) process(q *Request) (a Response, done bool) {
 	a = Response{Request: q}
-	if pm.inHistory() && pm.policy.Change == q.change {
+	allowsLarge := q.Update.Parts == PartLargeValues && pm.policy.Types.AllowsLargeValues() // possibly for another request
+	if pm.inHistory() && (pm.policy.Change == q.change || allowsLarge) {
 		return a, true
 	}
 	if q.sent && pm.policy.Revision >= q.revision {
@@ -119,6 +124,8 @@ func (pm *policyManager) process(q *Request) (a Response, done bool) {
 		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.offlineText()
 		return a, true
 	case !reachable || pm.now-q.lastAttempt < policyRetryInterval:
+		return a, false
+	case q.Update.Parts == PartLargeValues && pm.policy.Types == "": // the mark follows the first type
 		return a, false
 	}
 	q.lastAttempt = pm.now
@@ -151,7 +158,11 @@ func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 		return // the entry would stop every member that applies it
 	}
 	// A change that is based on an earlier revision would have no effect. Only the leader changes the types; see proposeType.
-	if m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
+	if m.Policy.Revision != pm.policy.Revision+1 {
+		return
+	}
+	addsMark := m.Policy.Types == pm.policy.Types.WithLargeValues()
+	if m.Policy.Types != pm.policy.Types && !(addsMark && pm.allAcceptLargeValues()) {
 		return
 	}
 	pm.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))

@@ -49,6 +49,9 @@ func (e *env) canApply(activeType string) error {
 // otherwise both be needed for a quorum.
 func (pm *policyManager) compatible(peerID id.PeerID) bool {
 	own, activeType := pm.peers[peerID].commandType, pm.policy.Types.Last()
+	if pm.policy.Types.AllowsLargeValues() && pm.peers[peerID].hasPreviousLimit() {
+		return false
+	}
 	if own == "" {
 		return true // a program that declares no type is not checked
 	}
@@ -138,11 +141,13 @@ func (pm *policyManager) onTypesCommitted(before wire.Types) error {
 	return pm.canApply(now.Last())
 }
 
-// mergeBlocker describes what must happen before this history can merge into a history with the given active type. It
-// returns an empty string if that type covers this history's commands and this member can decode it.
-func (ms *membership) mergeBlocker(activeType string) string {
-	own := ms.policy.Types.Last()
+// mergeBlocker describes what must happen before this history can merge into a history with the given types. It returns
+// an empty string if their active type covers this history's commands and this member can decode it.
+func (ms *membership) mergeBlocker(types wire.Types) string {
+	own, activeType := ms.policy.Types.Last(), types.Last()
 	switch {
+	case ms.policy.Types.AllowsLargeValues() && !types.AllowsLargeValues():
+		return "all its members accept values above 1 MiB"
 	case activeType == own:
 		return ""
 	case ms.canApply(activeType) != nil:

@@ -26,6 +26,11 @@ func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Poli
 	return outcome, err
 }
 
+// AllowLargeValues adds wire.LargeValues to the types of the group. It waits while a member may run v0.14.
+func (g *Group) AllowLargeValues(ctx context.Context, done <-chan struct{}) (outcome core.Failure, err error) {
+	return g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: core.PolicyUpdate{Parts: core.PartLargeValues}})
+}
+
 // cancelableRequest passes a request to the engine and waits for the response. It cancels the request when ctx is done.
 // On error, outcome reports whether the request may have taken effect.
 func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *core.Request) (outcome core.Failure, err error) {
@@ -179,7 +184,7 @@ func (l *loop) recordType(before, after *State) {
 
 // settings returns the user-configurable parts of a policy.
 func settings(p core.Policy) core.Policy {
-	p.Types, p.Revision = "", 0
+	p.Types, p.Revision, p.Change = "", 0, 0
 	return p
 }
 

@@ -267,7 +267,7 @@ func (s *Scenario) tune() {
 		s.schedulePurge()
 	}
 	s.World.Tune = func(c *core.Config) {
-		c.MaxInflight, c.MaxVoters, c.MaxEntryBytes, c.VoteInMemory = inflight, voters, entry, s.Seed%4 == 0
+		c.MaxInflight, c.MaxVoters, c.MaxEntryBytes, c.VoteInMemory = inflight, voters, int32(entry), s.Seed%4 == 0
 		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = snapshots, 1<<10, keep, limit, 1<<20
 	}
 }

@@ -17,7 +17,13 @@ import (
 //
 //	mark:4                           a type in the list: a prefix of its hash, never zero
 //	0:4 length:uvarint description   any other type
+//
+// The list may end with [LargeValues], which is not a type.
 type Types string
+
+// LargeValues marks a history whose state may have values that v0.14 cannot store. That release takes the mark for a current type
+// that it cannot decode, so it neither joins the history nor merges into it, and stops if it is a member.
+const LargeValues = "values_above_1MiB"
 
 // Limits of a list of types.
 const (
@@ -66,10 +72,27 @@ func (t Types) First() string {
 
 // Last returns the current type, or an empty string if the list is empty.
 func (t Types) Last() (last string) {
+	t = t.withoutMark()
 	for ok := true; ok && t != ""; {
 		last, t, ok = t.next()
 	}
 	return last
+}
+
+// largeValuesSuffix is the encoding of LargeValues. No description ends like it, because none has control characters.
+const largeValuesSuffix = string(rune(len(LargeValues))) + LargeValues
+
+func (t Types) withoutMark() Types { return Types(strings.TrimSuffix(string(t), largeValuesSuffix)) }
+
+// AllowsLargeValues reports whether the list ends with [LargeValues].
+func (t Types) AllowsLargeValues() bool { return t.withoutMark() != t }
+
+// WithLargeValues returns the list with [LargeValues] at its end. An empty list stays empty.
+func (t Types) WithLargeValues() Types {
+	if t == "" {
+		return t
+	}
+	return t.withoutMark().add(LargeValues)
 }
 
 // Has reports whether the list contains the given type.
@@ -81,6 +104,13 @@ func (t Types) Has(description string) bool {
 // Add returns the list with the given type appended as the current type. It drops the oldest types to stay within the
 // limits.
 func (t Types) Add(description string) Types {
+	if t.AllowsLargeValues() {
+		return t.withoutMark().add(description).WithLargeValues()
+	}
+	return t.add(description)
+}
+
+func (t Types) add(description string) Types {
 	var b strings.Builder
 	b.Write(binary.AppendUvarint(nil, uint64(len(description))))
 	b.WriteString(description)

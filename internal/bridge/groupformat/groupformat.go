@@ -24,8 +24,15 @@ type Machine interface {
 	Formats() Formats
 }
 
-// Formats tells a group which format guard its log needs. Format zero needs none. The methods must not block, and are not
-// called concurrently.
+const (
+	// LargeValues is the format of the commands whose values v0.14 cannot store. A group excludes that release before it accepts one.
+	LargeValues = 9
+	// MaxSmallCall is the size in bytes up to which the commands of a call cannot have that format.
+	MaxSmallCall = 256 << 10
+)
+
+// Formats tells a group which format guard its log needs. Format zero needs none. The methods must not block, and must
+// be safe for concurrent use.
 type Formats interface {
 	// Latest returns the highest format that this release supports.
 	Latest() uint8

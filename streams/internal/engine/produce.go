@@ -139,10 +139,10 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	if r.server != nil && !r.server.register(r, ps) {
 		return
 	}
-	a, ok := sink.attach(ps, r)
-	if !ok {
+	a, refusal := sink.attach(ps, r)
+	if refusal != nil {
 		s.removeFromLink(ps)
-		s.reject(r, link.CodeStreamNotFound, "the producer is being closed")
+		s.reject(r, refusal.Code, refusal.Detail)
 		return
 	}
 	a.Channel, a.Window = r.sub.Channel, window

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
@@ -38,8 +39,8 @@ const WaitingProtocol = "streams-waiting/1"
 
 // Limits on the wire.
 const (
-	MaxItem   = 1 << 20  // bytes of one item
-	MaxBatch  = 32 << 10 // bytes of items in a data frame, unless one item is larger; half of a link's read buffer
+	MaxItem   = sizelimit.Max // bytes of one item
+	MaxBatch  = 32 << 10      // bytes of items in a data frame, unless one item is larger; half of a link's read buffer
 	MaxFrame  = MaxItem + MaxBatch + 64
 	MaxCodec  = 128 // bytes of a codec's name
 	MaxDetail = 256 // bytes of a reason

@@ -21,9 +21,9 @@ import (
 // Limits of appending from standard input, in bytes of JSON.
 const (
 	// maxLineBytes exceeds the limit of an append, because JSON can be much longer than the encoded item.
-	maxLineBytes = 8 << 20
+	maxLineBytes = 8 * groups.MaxCallBytes
 	// batchBytes is the size of the input buffer, and so of a batch of short lines.
-	batchBytes = collections.MaxAppendBytes / 2
+	batchBytes = 512 << 10
 )
 
 // AppendOptions holds the flags of "mosaik log append".

@@ -72,8 +72,8 @@ type Config struct {
 	Log io.Writer
 }
 
-// maxLineBytes is the maximum length of an input line.
-const maxLineBytes = streams.MaxItemBytes
+// maxLineBytes is the maximum length of an input line. It allows for Base64 in JSON.
+const maxLineBytes = 2 * streams.MaxItemBytes
 
 // Publish sends each line of c.In as an item, and returns when the input is exhausted and all items are sent. It skips
 // lines that are invalid for the format, logs their line numbers, and finally returns an error with their count.

@@ -45,7 +45,7 @@ class Log:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
-        """Append items atomically, up to about 1 MiB, and return their offsets.
+        """Append items atomically, up to about 4 MiB, and return their offsets.
 
         The log accepts each sequence number of a source once, in any order, so a producer can repeat an append after a
         crash. A repetition of the highest number returns the original offsets, and a repetition of a lower number
