@@ -53,7 +53,8 @@ type Snapshotter interface {
 	//
 	// Before its first compaction after Join, a member restores a snapshot of up to 16 MiB into a new state machine as a trial, and
 	// discards that instance. Restore must therefore change nothing but its own instance. An error or a panic counts as a failure
-	// of Snapshot, so the member keeps its log. A durable member repeats the trial when its snapshot has more than doubled.
+	// of Snapshot, so the member keeps its log. A durable member repeats the trial when its snapshot has more than doubled. The trial is
+	// skipped if memory is short, and on a member in memory that has started from a snapshot.
 	Restore(r io.Reader) error
 }
 

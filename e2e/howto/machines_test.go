@@ -76,7 +76,7 @@ type login struct { User string; For time.Duration }
 func (s *sessions) Query(user string) bool { return !s.until[user].IsZero() }
 `
 
-	gatewayImports = `import ("context"; "time"; "github.com/mosaik-go/mosaik"; "github.com/mosaik-go/mosaik/functions")
+	gatewayImports = `import ("context"; "errors"; "time"; "github.com/mosaik-go/mosaik"; "github.com/mosaik-go/mosaik/functions")
 `
 
 	// restoreHeader precedes the Restore method of docs/guide/change.md.

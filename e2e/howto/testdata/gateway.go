@@ -44,6 +44,11 @@ func scenario(t *testing.T) {
 	if res.Index <= deposits {
 		t.Errorf("the log has %d commands, so no deposit was repeated", res.Index)
 	}
+	for _, n := range []uint64{0, deposits + 2} {
+		if got, err := submit(ctx, caller, deposit{"web", n, 10}); err == nil || ctx.Err() != nil {
+			t.Errorf("the number %d returns %v, %v", n, got, err)
+		}
+	}
 	// A gateway that has restarted reads its input again.
 	if got, want := must(submit(ctx, caller, deposit{"web", 1, 10})), (receipt{deposits, 10 * deposits}); got != want {
 		t.Errorf("got %v, want %v", got, want)
