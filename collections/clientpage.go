@@ -14,7 +14,7 @@ type KeyValue[K, V any] struct {
 	Value V
 }
 
-// Page is a part of a collection, as of one version. It has up to the requested number of items, and ends after 4 MiB of
+// Page is a part of a collection. It has up to the requested number of items, and ends after 4 MiB of
 // encoded data. If the client's types cannot hold an element, the call returns an [ErrTypeMismatch] together with a page of the
 // other elements.
 type Page[T any] struct {
@@ -25,7 +25,9 @@ type Page[T any] struct {
 	Next int
 	// Cursor is the [JobQuery.Cursor] for the next page of a queue. It is empty for other kinds.
 	Cursor string
-	// Version is the version that the page shows, and Resume is the position from which Watch delivers later changes.
+	// Version is the version that the page shows, and Resume is the position from which Watch delivers later changes. If the
+	// client sorts the keys, both refer to the start of the read, and the page may show later changes; see "Order of keys" in
+	// docs/reference/collections.md.
 	Version, Resume Version
 }
 

@@ -152,6 +152,9 @@ func keysOf[K, V any](pairs iter.Seq2[K, V]) iter.Seq[K] {
 // typePairOf describes the Go types of keys and values to the untyped code.
 type typePairOf[K comparable, V any] = coding.PairOf[K, V, JSON]
 
+// priorityPairOf describes the Go type of a queue's priorities to the untyped code.
+type priorityPairOf[P comparable] = coding.PriorityPairOf[P, empty, JSON]
+
 // Version is a position in the history of a collection. Every write increases it, including writes that change nothing.
 type Version = groups.Index
 

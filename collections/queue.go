@@ -47,7 +47,7 @@ func NewPriorityQueueReader[P cmp.Ordered, K comparable, V any](net *mosaik.Netw
 }
 
 func openQueue[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, reader bool, opts []Option) (*PriorityQueueReader[P, K, V], error) {
-	c, err := openHandle(net, engine.KindQueue, name, reader, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
+	c, err := openHandle(net, engine.KindQueue, name, reader, typePairOf[K, V]{}, priorityPairOf[P]{}, opts)
 	if err != nil {
 		return nil, err
 	}

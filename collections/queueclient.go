@@ -27,7 +27,7 @@ type PriorityQueueClient[P cmp.Ordered, K comparable, V any] struct {
 // NewPriorityQueueClient returns a client of the queue with this name; see [NewMapClient]. [Bounded] applies if this
 // client is the first to declare types.
 func NewPriorityQueueClient[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*PriorityQueueClient[P, K, V], error) {
-	c, w, err := openClientHandle(net, engine.KindQueue, name, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
+	c, w, err := openClientHandle(net, engine.KindQueue, name, typePairOf[K, V]{}, priorityPairOf[P]{}, opts)
 	if err != nil {
 		return nil, err
 	}

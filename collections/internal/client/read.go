@@ -134,7 +134,11 @@ func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position in
 		return Page{}, err
 	}
 	if cl.Kind.Rows == replica.KindTable && r.Limit >= 0 { // storedPages rejects other limits
-		if sorter := cl.Types.NewSorter(coding.Selection{From: r.From, After: r.After, To: r.To}); sorter != nil {
+		selection := coding.Selection{From: r.From, After: r.After, To: r.To}
+		if !r.All {
+			selection.Limit = r.limit() + 1 // the last row shows that more follow
+		}
+		if sorter := cl.Types.NewSorter(selection); sorter != nil {
 			return cl.sortedPages(ctx, r, sorter, add, next)
 		}
 	}
@@ -152,19 +156,21 @@ func (cl *Client) sortedPages(ctx context.Context, r PageRequest, sorter *coding
 		sorter.Add(f.Key, f)
 		return true
 	}
-	if _, err := cl.storedPages(ctx, PageRequest{Prefix: r.Prefix, All: true}, collect, func() bool { return true }); err != nil {
-		return Page{}, err
-	}
 	p := Page{Version: start.Version, Resume: start.Resume}
 	count, size := 0, 0
-	for row := range sorter.Rows() {
-		f := row.(*Fetched)
-		isFull := count >= r.limit() || size >= exchange.MaxPageBytes
-		p.More = isFull && !next()
-		if p.More || !add(count, f) {
-			break
+	for more := true; more; more = sorter.Advance() { // a page exceeds its limit while it has only rows that cannot be decoded
+		if _, err := cl.storedPages(ctx, PageRequest{Prefix: r.Prefix, All: true}, collect, func() bool { return true }); err != nil {
+			return Page{}, err
 		}
-		count, size = count+1, size+len(f.Key)+len(f.Job.Value.Data)
+		for row := range sorter.Rows() {
+			f := row.(*Fetched)
+			isFull := count >= r.limit() || size >= exchange.MaxPageBytes
+			p.More = isFull && !next()
+			if p.More || !add(count, f) {
+				return p, nil
+			}
+			count, size = count+1, size+len(f.Key)+len(f.Job.Value.Data)
+		}
 	}
 	return p, nil
 }

@@ -36,16 +36,13 @@ func (t *Types) adoptFormer(s *replica.Schema) {
 		return
 	}
 	c := t.Current.Load()
-	key, value, priorityType := formerCoder(t.key, s.Key), c.Value, c.Row.Priority
+	key, value := formerCoder(t.key, s.Key), c.Value
 	if !HasJSONValues(s) {
 		value = formerCoder(t.Value, s.Types...)
 	}
-	if t.priority != nil {
-		priorityType = replica.TypeString(formerCoder(t.priority, s.Priority).description())
-	}
-	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
+	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: c.Row.Priority, Value: replica.TypeString(value.description())}
 	if row != c.Row {
-		_ = t.setCodecs(key, value, priorityType) // CheckSchema reports the mismatch
+		_ = t.setCodecs(key, value, row.Priority) // CheckSchema reports the mismatch
 	}
 }
 

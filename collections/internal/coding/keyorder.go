@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"math"
 	"math/rand/v2"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -63,8 +63,10 @@ func (t *Types) newKeyOrder(c *Codecs) *keyOrder {
 // split returns the parts of the type t at a path, in the order of their significance.
 func (o *keyOrder) split(t reflect.Type, path []int) (parts []keyPart) {
 	whole := []keyPart{{path: slices.Clone(path)}}
-	// A registered codec defines the order. An address sorts correctly within its family, and tables of addresses need fast ranges.
-	if strings.Contains(o.description, "binary("+t.String()+" as ") || t == reflect.TypeFor[netip.Addr]() {
+	if strings.Contains(o.description, "binary("+t.String()+" as ") { // a registered codec defines the order
+		return whole
+	}
+	if t.PkgPath() == "net/netip" { // tables of addresses need fast ranges, and the addresses of one family sort correctly
 		return whole
 	}
 	if compare := comparisonOf(t); compare != nil {
@@ -116,28 +118,32 @@ func comparisonOf(t reflect.Type) func(a, b reflect.Value) int {
 // sampleCount is the number of pairs that appearsSorted compares.
 const sampleCount = 1024
 
-// The sample numbers are small, because one may be an exponent. They still cross the boundary of a byte.
+// The sample numbers are small, because one may be an exponent. They still cross the boundary of a byte. See also mutate.
 var (
 	sampleNumbers = []int64{0, 1, 2, 127, 128, 255, 256, 257, -1, -2, -256}
 	sampleStrings = []string{"", "a", "ab", "a/b", "a.b", "b", "B", "é", "9", "10", "1.9.0", "1.10.0", "v1.9.0", "v1.10.0"}
 )
 
 // appearsSorted reports whether the method of a part agrees with the stored order for sample keys, as it does for a hash or for a struct
-// that compares field by field. Such keys keep their fast ranges. It returns false for a part with unexported fields.
+// that compares field by field. Such keys keep their fast ranges. Keys that are equal for the method may be stored in any order. It
+// returns false for a part with unexported fields.
 func (o *keyOrder) appearsSorted(p keyPart) bool {
 	random := rand.New(rand.NewPCG(1, 1)) // all handles must decide alike
 	a, b := reflect.New(o.typ), reflect.New(o.typ)
 	x, y := p.of(a.Elem()), p.of(b.Elem())
 	return errorOrPanic(func() error { // the samples need not be valid values
 		for i := range sampleCount {
-			if !mutate(x, random, 1) {
+			// A type with an exponent has failed by then. Its method might not return for a large one.
+			extremes := i >= sampleCount/2
+			if !mutate(x, random, 1, extremes) {
 				return errors.ErrUnsupported
 			}
 			y.Set(x)
-			mutate(y, random, 1+i%16)
+			mutate(y, random, 1+i%16, extremes)
 			first, err1 := o.encode(a.Interface())
 			second, err2 := o.encode(b.Interface())
-			if cmp.Or(err1, err2) != nil || bytes.Compare(first, second) != cmp.Compare(p.compare(x, y), 0) {
+			order := cmp.Compare(p.compare(x, y), 0)
+			if cmp.Or(err1, err2) != nil || order != 0 && order != bytes.Compare(first, second) {
 				return errOtherOrder
 			}
 		}
@@ -147,24 +153,30 @@ func (o *keyOrder) appearsSorted(p keyPart) bool {
 
 var errOtherOrder = errors.New("the method defines another order")
 
-// mutate replaces about one in n of the scalars in v with samples. It returns false if v has parts that it cannot set.
-func mutate(v reflect.Value, random *rand.Rand, n int) bool {
+// mutate replaces about one in n of the scalars in v with samples. If extremes is set, they include the top bit and the maximum of an
+// unsigned integer, and the limits of an int64. It returns false if v has parts that it cannot set.
+func mutate(v reflect.Value, random *rand.Rand, n int, extremes bool) bool {
+	isExtreme := extremes && random.IntN(4) == 0
 	switch number := sampleNumbers[random.IntN(len(sampleNumbers))]; {
 	case !v.CanSet():
 		return false
 	case v.Kind() == reflect.Array:
 		for i := range v.Len() {
-			if !mutate(v.Index(i), random, n) {
+			if !mutate(v.Index(i), random, n, extremes) {
 				return false
 			}
 		}
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
-			if !mutate(v.Field(i), random, n) {
+			if !mutate(v.Field(i), random, n, extremes) {
 				return false
 			}
 		}
 	case random.IntN(n) != 0:
+	case isExtreme && v.Kind() == reflect.Int64:
+		v.SetInt([]int64{math.MinInt64, math.MaxInt64}[random.IntN(2)])
+	case isExtreme && v.CanUint():
+		v.SetUint([]uint64{1 << 63, math.MaxUint64}[random.IntN(2)] >> (64 - v.Type().Bits()))
 	case v.CanInt():
 		v.SetInt(number)
 	case v.CanUint():

@@ -16,6 +16,44 @@ func isOpaque(typ string) bool {
 	return typ != jsonvalue.Description && (strings.Contains(typ, "binary(") || strings.Contains(typ, "proto("))
 }
 
+// mayReject reports whether the type t with a description has opaque parts other than stable ones; see [isStable].
+func mayReject(t reflect.Type, description string) bool {
+	seen := make(map[reflect.Type]bool)
+	var visit func(reflect.Type)
+	visit = func(t reflect.Type) {
+		if seen[t] || !isOpaque(description) {
+			return
+		}
+		seen[t] = true
+		switch t.Kind() {
+		case reflect.Map:
+			visit(t.Key())
+			visit(t.Elem())
+		case reflect.Pointer, reflect.Slice, reflect.Array:
+			visit(t.Elem())
+		case reflect.Struct:
+			for f := range t.Fields() {
+				visit(f.Type)
+			}
+		}
+		if isStable(t) {
+			description = strings.ReplaceAll(description, "binary("+t.String()+")", "")
+		}
+	}
+	visit(t)
+	return isOpaque(description)
+}
+
+// isStable reports whether the binary methods of t are unlikely to differ between programs. That holds for fixed-size scalars and
+// arrays of them, such as a UUID, and for addresses and URLs.
+func isStable(t reflect.Type) bool {
+	if t.Kind() == reflect.Array {
+		return isStable(t.Elem())
+	}
+	isScalar := reflect.Bool <= t.Kind() && t.Kind() <= reflect.Float64
+	return isScalar || t.PkgPath() == "net/netip" || t.PkgPath() == "net/url"
+}
+
 // CheckValueDecodes returns the error of [Types.DecodeValue].
 func (t *Types) CheckValueDecodes(typ, data string) error {
 	return t.DecodeValue(typ, data, t.Value.NewValue())

@@ -5,10 +5,16 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // Selection selects the keys with From <= key < To and After < key. The bounds point to keys, or are nil.
-type Selection struct{ From, After, To any }
+type Selection struct {
+	From, After, To any
+	// Limit, unless it is zero, selects only that many of the smallest keys.
+	Limit int
+}
 
 // Sorter selects and sorts rows whose stored order is wrong; see keyorder.go. Its caller must add all rows of the table, or all rows with
 // a prefix. It is not safe for concurrent use.
@@ -16,7 +22,7 @@ type Sorter struct {
 	types     *Types
 	order     *keyOrder
 	selection Selection
-	after     sortedRow
+	after     *sortedRow // nil for the first page
 	rows      []sortedRow
 }
 
@@ -34,8 +40,11 @@ func (t *Types) NewSorter(s Selection) *Sorter {
 	}
 	sorter := &Sorter{types: t, order: c.keyOrder(), selection: s}
 	if s.After != nil {
-		sorter.after.key = s.After
-		sorter.after.encoded, _ = t.EncodeBound(s.After) // it only breaks ties
+		sorter.after = &sortedRow{key: s.After}
+		_ = errorOrPanic(func() (err error) { // the encoding only breaks ties
+			sorter.after.encoded, err = t.EncodeBound(s.After)
+			return err
+		})
 	}
 	if s.To != nil && t.HasStringKeys() {
 		if to, _ := t.EncodeBound(s.To); to == EncodedEmptyString {
@@ -53,17 +62,47 @@ func (s *Sorter) Add(encoded string, row any) {
 		r.key = nil
 	}
 	switch {
-	case q.After != nil && s.compare(r, s.after) <= 0:
-	case r.key != nil && q.From != nil && s.order.compare(r.key, q.From) < 0:
-	case r.key != nil && q.To != nil && s.order.compare(r.key, q.To) >= 0:
+	case s.after != nil && r.compare(*s.after, s.compareToBound) <= 0:
+	case r.key != nil && q.From != nil && s.compareToBound(r.key, q.From) < 0:
+	case r.key != nil && q.To != nil && s.compareToBound(r.key, q.To) >= 0:
 	default:
 		s.rows = append(s.rows, r)
+		if len(s.rows) == 2*q.Limit { // sorting after each row would be slow
+			s.sort()
+		}
 	}
+}
+
+// compareToBound compares a key with a bound, which need not be a valid key. A part of the bound sorts first if its methods panic, as
+// they do for a nil *big.Int.
+func (s *Sorter) compareToBound(key, bound any) (n int) {
+	if panics.Catch(func() { n = s.order.compare(key, bound) }) != nil {
+		return 1
+	}
+	return n
+}
+
+// sort sorts the rows, and drops those beyond the limit.
+func (s *Sorter) sort() {
+	slices.SortFunc(s.rows, func(a, b sortedRow) int { return a.compare(b, s.order.compare) })
+	if limit := s.selection.Limit; limit > 0 && len(s.rows) > limit {
+		s.rows = slices.Delete(s.rows, limit, len(s.rows))
+	}
+}
+
+// Advance selects the rows after those of Rows, which the caller must add again. It returns false if Rows did not reach the limit.
+func (s *Sorter) Advance() bool {
+	n := len(s.rows)
+	if n == 0 || n != s.selection.Limit {
+		return false
+	}
+	s.after, s.rows = new(s.rows[n-1]), nil
+	return true
 }
 
 // Rows returns the selected rows in order.
 func (s *Sorter) Rows() iter.Seq[any] {
-	slices.SortFunc(s.rows, s.compare)
+	s.sort()
 	return func(yield func(any) bool) {
 		for _, r := range s.rows {
 			if !yield(r.row) {
@@ -73,10 +112,10 @@ func (s *Sorter) Rows() iter.Seq[any] {
 	}
 }
 
-func (s *Sorter) compare(a, b sortedRow) (n int) {
+func (a sortedRow) compare(b sortedRow, compareKeys func(a, b any) int) (n int) {
 	switch {
 	case a.key != nil && b.key != nil:
-		n = s.order.compare(a.key, b.key)
+		n = compareKeys(a.key, b.key)
 	case a.key != nil:
 		n = 1
 	case b.key != nil:

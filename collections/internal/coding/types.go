@@ -26,14 +26,14 @@ type Types struct {
 	Pair Pair
 	// key and Value are the coders for the Go types in pair.
 	key, Value coder
-	// priority is the coder for the Go type of a queue's priorities. It is nil for other kinds.
-	priority coder
 	// JSON reports whether the handle uses JSON.
 	JSON bool
 	// DecodesEachRead is set if readers must not share a decoded value, so that an index has to hold encoded values.
 	DecodesEachRead bool
 	// OpaqueValues is set if the Go type of the values is opaque, and OpaqueRows if that of the keys, priorities or values is; see opaque.go.
 	OpaqueValues, OpaqueRows bool
+	// MayRejectRows is set if the rows have an opaque part whose decoder is likely to reject what other programs write.
+	MayRejectRows bool
 	// Indexable is set if keys with equal encodings are equal under ==, so that a Go map can find them.
 	Indexable bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
@@ -85,11 +85,11 @@ type Codecs struct {
 // Buffers holds scratch buffers for encoding and decoding.
 var Buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// TypesOf returns the types for a pair. The keys of priorities are the priorities of a queue. It is nil for other kinds.
+// TypesOf returns the types for a pair. For a queue, priorities has the priority type as its key type. For other kinds, priorities is nil.
 func TypesOf(p Pair, priorities *Types) (*Types, error) {
 	t, priorityType := &Types{Pair: p, decoders: make(map[string]Decoder)}, ""
 	if priorities != nil && !priorities.JSON {
-		t.priority, priorityType = priorities.key, priorities.Current.Load().Row.Key
+		priorityType = priorities.Current.Load().Row.Key
 	}
 	var err error
 	if t.key, err = p.keyCoder(); err != nil {
@@ -115,9 +115,10 @@ func TypesOf(p Pair, priorities *Types) (*Types, error) {
 	t.OpaqueValues = isOpaque(description)
 	t.OpaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
 	t.registeredKeys = isRegistered(keys)
-	t.Registered = t.registeredKeys || isRegistered(description) || isRegistered(priorityType)
+	t.Registered = t.registeredKeys || isRegistered(description)
 	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
-	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct // such as a cached hash or a time zone
+	t.MayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
+	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct           // such as a cached hash or a time zone
 	t.Indexable = !HasReferences(keyType) && !mayOmitFields
 	return t, t.setCodecs(t.key, t.Value, priorityType)
 }

@@ -5,7 +5,7 @@
 // No type of this package refers to the state of a replica, because each package that can reach that state compiles its B-trees
 // again.
 //
-// Its tests are in package collections.
+// Most of its tests are in package collections.
 package engine
 
 import (
@@ -64,8 +64,9 @@ type Collection struct {
 	updates     updateBatcher
 
 	decoderPanics panics.Reporter
-	// undecodableAt is when a pop last found an element that the handle cannot decode, in Unix nanoseconds; see removal.go.
-	undecodableAt atomic.Int64
+	// popTurn is a semaphore for one conditional pop, and popRounds counts those that have ended; see removal.go.
+	popTurn   chan struct{}
+	popRounds atomic.Uint64
 }
 
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
@@ -83,7 +84,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 	}
 	c := &Collection{
 		Name: o.Name, Kind: k, Capacity: o.Capacity, Types: t, PriorityTypes: priorities, Local: own,
-		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
+		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup), popTurn: make(chan struct{}, 1),
 	}
 	t.Skipped.Logger, t.WarnOnce = own.newLogger, own.warnOnce
 	c.Turns.Handle = NewHandleNumber()

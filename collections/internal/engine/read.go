@@ -116,7 +116,7 @@ func (c *Collection) NoteOwnReplacement(ctx context.Context, cmd *replica.Comman
 	}
 }
 
-// AdoptPriorityType sets the priority type of a JSON handle, or the former encoding of a registered one, from the schema.
+// AdoptPriorityType sets the priority type of a JSON handle from the schema.
 func (c *Collection) AdoptPriorityType(s *replica.Schema) {
 	if c.PriorityTypes != nil && c.PriorityTypes.KeysUnknown() && s.Declared() {
 		c.PriorityTypes.AdoptSchema(&replica.Schema{Key: s.Priority, Types: s.Types[:1]})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -18,13 +17,14 @@ import (
 // cannot run the decoder of an opaque type. A handle with such a type therefore decodes the next element first, and removes it on the
 // condition that the collection has not changed.
 //
-// Steady writes would starve that pop. After maxPopConflicts it omits the condition, and puts the element back if it turns out to be
-// another one that the handle cannot decode. A handle that has found such an element keeps the condition for cautionTime.
+// Steady writes would starve that pop. After maxPopRounds it omits the condition, and puts the element back if it turns out to be
+// another one that the handle cannot decode. Types whose decoders rarely fail, such as UUIDs, rely on that alone.
+//
+// A pop with an identity always has the condition. The group would record it as a success, so its repetition would return an element
+// that was put back.
 
-const (
-	maxPopConflicts = 3
-	cautionTime     = time.Minute
-)
+// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition.
+const maxPopRounds = 3
 
 // ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
 // element.
@@ -51,33 +51,54 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
-	identity := id.Identity(new(c.Command(op)), 0)
-	for conflicts := 0; ; conflicts++ {
-		x, next, err := c.readNext(ctx, op)
-		if errors.Is(err, fault.ErrTypeMismatch) {
-			res, version, err := c.RecordedOr(ctx, identity, fault.NotApplied(err))
-			return c.checkRemoved(ctx, op, res, version, err)
-		}
-		if err != nil {
-			return new(exchange.Reply), 0, fault.AsNotApplied(err)
-		}
-		cmd := c.Command(op)
-		cmd.Identity = identity
-		if conflicts < maxPopConflicts || time.Since(time.Unix(0, c.undecodableAt.Load())) < cautionTime {
-			cmd.Since, cmd.History, cmd.V3 = x.Condition(), x.History, true
-		}
+	cmd := c.Command(op)
+	cmd.Identity = id.Identity(&cmd, 0)
+	if cmd.Identity == nil && !c.Types.MayRejectRows {
 		res, version, err := c.Apply(ctx, cmd)
-		switch {
-		case err == nil && res.Conflicted() && !res.Replayed:
-		case err == nil && res.Key == next.Key && res.Priority == next.Priority && res.Value == next.Value:
-			return res, version, nil
-		default:
-			return c.checkRemoved(ctx, op, res, version, err)
+		return c.checkRemoved(ctx, op, res, version, err)
+	}
+	firstRound := c.popRounds.Load()
+	for conflicts := 0; ; conflicts++ {
+		// Concurrent conditional pops would conflict with each other.
+		if err := Acquire(ctx, c.popTurn); err != nil {
+			return new(exchange.Reply), 0, err
 		}
-		if conflicts >= maxPopConflicts { // the next read reports a canceled context
+		if cmd.Identity == nil && c.popRounds.Load()-firstRound >= maxPopRounds {
+			<-c.popTurn
+			return c.readAndRemove(ctx, op, nil, false)
+		}
+		res, version, err := c.readAndRemove(ctx, op, cmd.Identity, true)
+		c.popRounds.Add(1)
+		<-c.popTurn
+		if err != nil || !res.Conflicted() || res.Replayed {
+			return res, version, err
+		}
+		if conflicts >= maxPopRounds { // the next attempt reports a canceled context
 			c.Backend.Sleep(ctx, ConflictBackoff.Delay(conflicts, rand.Float64()))
 		}
 	}
+}
+
+// readAndRemove executes op if the handle can decode the next element. If conditional is set, the result may be a conflict.
+func (c *Collection) readAndRemove(ctx context.Context, op replica.Op, o *replica.Identity, conditional bool) (*exchange.Reply, groups.Index, error) {
+	x, next, err := c.readNext(ctx, op)
+	if errors.Is(err, fault.ErrTypeMismatch) {
+		res, version, err := c.RecordedOr(ctx, o, fault.NotApplied(err))
+		return c.checkRemoved(ctx, op, res, version, err)
+	}
+	if err != nil {
+		return new(exchange.Reply), 0, fault.AsNotApplied(err)
+	}
+	cmd := c.Command(op)
+	cmd.Identity = o
+	if conditional {
+		cmd.Since, cmd.History, cmd.V3 = x.Condition(), x.History, true
+	}
+	res, version, err := c.Apply(ctx, cmd)
+	if err == nil && res.Key == next.Key && res.Priority == next.Priority && res.Value == next.Value {
+		return res, version, nil
+	}
+	return c.checkRemoved(ctx, op, res, version, err)
 }
 
 // readNext reads the element that op would remove, and returns the result that op would have. It fails with ErrTypeMismatch if the
@@ -88,8 +109,18 @@ func (c *Collection) readNext(ctx context.Context, op replica.Op) (*exchange.Rea
 		if err := c.Backend.Perform(ctx, x, exchange.ModeOf(stale)); err != nil {
 			return nil, nil, err
 		}
+		if x.Found && x.Row.Job.State != replica.JobReady { // a member of v0.14 has not skipped the jobs that a pop skips
+			page := x.ReadyPage()
+			if err := c.Backend.Perform(ctx, page, exchange.ModeOf(page.Stale)); err != nil {
+				return nil, nil, err
+			}
+			x.Found = len(page.Rows) > 0
+			if x.Found {
+				x.Row, x.Type = page.Rows[0], page.Schema.Type(page.Rows[0].Value.Type)
+			}
+		}
 		next := new(exchange.Reply)
-		if x.Found && x.Row.Job.State == replica.JobReady {
+		if x.Found {
 			*next = x.Result()
 			next.Key, next.Priority = x.Row.Key, x.Row.Priority
 		}
@@ -118,7 +149,6 @@ func (c *Collection) decodeError(res *exchange.Reply) (err error) {
 	if err == nil {
 		return nil
 	}
-	c.undecodableAt.Store(time.Now().UnixNano())
 	return fault.CannotHold(err)
 }
 

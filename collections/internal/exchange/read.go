@@ -196,6 +196,16 @@ func ReadNext(op replica.Op, stale bool) *ReadRow {
 // OnlyReady reports whether the request for a queue is from [ReadNext].
 func (x *ReadRow) OnlyReady() bool { return x.Index == onlyReady }
 
+// ReadyPage returns the read of the first ready job in the order of a RowMin or a RowMax. It is linearizable, so that it shows no
+// earlier state than x has read.
+func (x *ReadRow) ReadyPage() *ReadPage {
+	page := &ReadPage{State: new(replica.JobReady), Limit: 1}
+	if x.Selector == RowMin {
+		page.Order = AscendingOrder
+	}
+	return page
+}
+
 // Condition returns the replica.Command.Since for the state that was read. Members of v0.14 set Since only for a list.
 func (x *ReadRow) Condition() uint64 { return cmp.Or(x.Since, uint64(x.Version), 1) }
 

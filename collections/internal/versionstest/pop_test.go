@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -152,23 +154,123 @@ func TestPopDuringWrites(t *testing.T) {
 		t.Run(fmt.Sprint(race), func(t *testing.T) {
 			eachPop(t, func(t *testing.T, l *lab, p poppable) {
 				p.push("old")
-				pushes := 0
-				onDecode.Store(new(func(text string) {
-					if strings.HasPrefix(text, "old") && pushes < 100 {
-						pushes++
-						p.push(fmt.Sprint(map[bool]string{true: "new", false: "old"}[pushes == race], pushes))
-					}
-				}))
-				defer onDecode.Store(nil)
+				pushes := raceWithPop(t, p, race)
 				if race != 0 {
 					l.expectUndecodable(p, race+1)
 					l.expectUndecodable(p, race+1)
-				} else if got, err := p.pop(l.ctx); !strings.HasPrefix(got, "old") || err != nil || pushes > 10 {
-					t.Errorf("the pop returns %q and %v after %d writes", got, err, pushes)
+				} else if got, err := p.pop(l.ctx); !strings.HasPrefix(got, "old") || err != nil || *pushes > 10 {
+					t.Errorf("the pop returns %q and %v after %d writes", got, err, *pushes)
 				}
 			})
 		})
 	}
+}
+
+// raceWithPop pushes an element whenever a pop has read one, up to 100 times. Only the push with the number bad is undecodable.
+func raceWithPop(t *testing.T, p poppable, bad int) (pushes *int) {
+	pushes = new(int)
+	onDecode.Store(new(func(text string) {
+		if strings.HasPrefix(text, "old") && *pushes < 100 {
+			*pushes++
+			p.push(fmt.Sprint(map[bool]string{true: "new", false: "old"}[*pushes == bad], *pushes))
+		}
+	}))
+	t.Cleanup(func() { onDecode.Store(nil) })
+	return pushes
+}
+
+func TestPopDoesNotStarveAfterMismatch(t *testing.T) {
+	eachPop(t, func(t *testing.T, l *lab, p poppable) {
+		p.push("new")
+		l.expectUndecodable(p, 1)
+		p.push("old")
+		p.len() // the replica has applied the push
+		pushes := raceWithPop(t, p, 0)
+		if got, err := p.pop(l.ctx); got == "" || *pushes > 10 {
+			t.Errorf("the pop returns %q and %v after %d writes", got, err, *pushes)
+		}
+	})
+}
+
+// If the pop put the element back, its key would stay recorded as a success.
+func TestPopWithKeyPutsNothingBack(t *testing.T) {
+	eachPop(t, func(t *testing.T, l *lab, p poppable) {
+		p.push("old")
+		raceWithPop(t, p, 4)
+		pop := p.pop
+		p.pop = func(ctx context.Context) (string, error) { return pop(collections.WithIdempotencyKey(ctx, "k")) }
+		l.expectUndecodable(p, 5)
+		l.expectUndecodable(p, 5)
+	})
+}
+
+// popCommands returns the number of commands with which 16 goroutines pop 160 entries through one handle.
+func popCommands[V any](l *lab, value V) int {
+	name := fmt.Sprintf("%T", value)
+	q := must(collections.NewPriorityQueue[int, int, V](l.Node(0), name))
+	c := must(collections.NewPriorityQueueClient[int, int, V](l.Node(1), name))
+	for i := range 160 {
+		must(q.Push(l.ctx, i, i, value))
+	}
+	before := q.Version()
+	var wg sync.WaitGroup
+	for range 16 {
+		wg.Go(func() {
+			for range 10 {
+				if !must(c.PopMin(l.ctx)).OK {
+					l.t.Error("the queue is empty")
+				}
+			}
+		})
+	}
+	wg.Wait()
+	check(q.Strong(l.ctx))
+	return int(q.Version() - before)
+}
+
+func TestCommandsOfConcurrentPops(t *testing.T) {
+	type stable struct {
+		IDs  []uid
+		Peer netip.AddrPort
+		Link *url.URL
+	}
+	simulate(t, "", func(t *testing.T, l *lab) {
+		if n := popCommands(l, stable{}); n != 160 {
+			t.Errorf("160 pops of stable types send %d commands", n)
+		}
+		if n := popCommands(l, &envelope{"old"}); n > 240 {
+			t.Errorf("160 pops of envelopes send %d commands", n)
+		}
+	})
+}
+
+// color is a scalar that cannot decode 13.
+type color uint8
+
+func (c color) MarshalBinary() ([]byte, error) { return []byte{byte(c)}, nil }
+
+func (c *color) UnmarshalBinary(b []byte) error {
+	if len(b) != 1 || b[0] == 13 {
+		return errors.New("unknown color")
+	}
+	*c = color(b[0])
+	return nil
+}
+
+// A pop of a scalar does not read first, unless it has a key.
+func TestPopKeepsScalarThatItCannotDecode(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		v := must(collections.NewVec[color](l.Node(0), "v"))
+		must(v.Clear(l.ctx))
+		must(must(collections.NewVec[collections.JSON](l.Node(0), "v")).PushBack(l.ctx, envelopeJSON("\x0d")))
+		for ctx, want := range map[context.Context]collections.Version{l.ctx: 2, collections.WithIdempotencyKey(l.ctx, "k"): 0} {
+			before := v.Version()
+			l.expectRejected(second(v.PopFront(ctx)), "unknown color")
+			if n := v.Version() - before; n != want || v.Len() != 1 {
+				t.Errorf("the pop sends %d commands, want %d, and leaves %d elements", n, want, v.Len())
+			}
+		}
+	})
 }
 
 func TestConcurrentPops(t *testing.T) {

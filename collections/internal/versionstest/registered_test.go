@@ -2,12 +2,14 @@ package versionstest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -191,6 +193,34 @@ func TestCollectionPredatesCodec(t *testing.T) {
 			t.Errorf("the pops return %d and %d", first, second)
 		}
 	})
+}
+
+// checkPriorities registers JSON for P, whose bytes sort the two priorities wrongly. A handle with the type U shares the queue.
+func checkPriorities[P, U cmp.Ordered](t *testing.T, low, high P, invalid ...P) {
+	codec.Register[P]("json", json.Marshal, json.Unmarshal)
+	simulate(t, fmt.Sprintf("%T", low), func(t *testing.T, l *lab) {
+		q := must(collections.NewPriorityQueue[P, int, int](l.Node(0), "q"))
+		must(q.Push(l.ctx, low, 0, 0))
+		must(q.Push(l.ctx, high, 1, 1))
+		for _, p := range invalid {
+			l.expectRejected(second(q.Push(l.ctx, p, 2, 2)))
+		}
+		if e := must(must(collections.NewPriorityQueueClient[P, int, int](l.Node(1), "q")).PopMax(l.ctx)).Value; e.Priority != high {
+			t.Errorf("PopMax returns %v", e)
+		}
+		must(must(collections.NewPriorityQueueClient[U, int, int](l.Node(1), "q")).PopMax(l.ctx))
+	})
+}
+
+func TestPrioritiesIgnoreCodec(t *testing.T) {
+	type (
+		rank  int
+		score float64
+		label string
+	)
+	checkPriorities[rank, int](t, 9, 10)
+	checkPriorities[score, float64](t, 9, score(math.Inf(1)), score(math.NaN()))
+	checkPriorities[label, string](t, "a", "a!")
 }
 
 func TestCollectionRequiresItsCodec(t *testing.T) {
