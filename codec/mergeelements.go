@@ -73,7 +73,8 @@ func (l elementList) overwrite(written, stored []element) ([][]byte, error) {
 // loss returns the error for a write that is unclear. One of the elements must have an unknown field.
 func (l elementList) loss(what string, stored ...element) error {
 	i := slices.IndexFunc(stored, func(e element) bool { return e.unknown != "" })
-	return fmt.Errorf("%w: the write %s of %s, where %s is set; modify the message that was read instead of a new one, or upgrade this program",
+	return fmt.Errorf("%w: the write %s of %s, where %s is set; one write cannot both remove and add elements, so use separate writes, "+
+		"and change an element by modifying the message that was read, or upgrade this program",
 		ErrLoss, what, l.name, l.unknownField(stored[i].encoded))
 }
 

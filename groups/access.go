@@ -37,6 +37,7 @@ func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Acces
 	secret, alternate := k.proofSecrets()
 	return groupaccess.Access{
 		Group: o.groupID(k, signature), Secrets: [2]id.ID{secret, alternate}, Validators: o.validators, Patience: o.consensus.Patience,
+		MergeOption: o.shared&core.PartMerge != 0,
 	}, nil
 }
 

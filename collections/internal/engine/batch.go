@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"sync"
@@ -125,11 +126,8 @@ func eachBatch(batches []batch) iter.Seq2[batch, error] {
 // applyBatches executes batches until the first error, and returns the outcome that writeBatches describes.
 func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, error], countChanged bool) (_ Outcome, err error) {
 	version, sum, evicted, evictedKey, duplicate := c.Backend.Version(), 0, false, "", false
-	for b, readErr := range batches {
-		if readErr != nil {
-			err = readErr
-			break
-		}
+	var apply func(batch) error
+	apply = func(b batch) (err error) {
 		var a *exchange.Reply
 		var v groups.Index
 		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {
@@ -142,8 +140,15 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 			cmd.Identity = b.identity
 			a, v, err = c.Apply(ctx, cmd)
 		}
+		// The command may also hold the values that it replaces; see executeOverwrite. An identity belongs to one command.
+		if half := len(b.ops) / 2; errors.Is(err, groups.ErrTooLarge) && b.identity == nil && half > 0 {
+			if err := apply(batch{ops: b.ops[:half]}); err != nil {
+				return err
+			}
+			return apply(batch{ops: b.ops[half:]})
+		}
 		if err != nil {
-			break
+			return err
 		}
 		if countChanged {
 			sum += a.Count
@@ -151,6 +156,16 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 			sum += a.Added
 		}
 		version, evicted, duplicate = v, evicted || a.Evicted(), a.Replayed
+		return nil
+	}
+	for b, readErr := range batches {
+		err = readErr
+		if err == nil {
+			err = apply(b)
+		}
+		if err != nil {
+			break
+		}
 	}
 	out := CountOutcome(sum, version, duplicate)
 	out.Evicted, out.EvictedKey = evicted, evictedKey

@@ -62,6 +62,8 @@ type Collection struct {
 	BeforeWrite atomic.Pointer[func([]replica.Op) (applied func())]
 	Turns       Turns
 	updates     updateBatcher
+	// mergePolicy caches the result of reproposes.
+	mergePolicy atomic.Pointer[cachedPolicy]
 
 	decoderPanics panics.Reporter
 	// popTurn is a semaphore for one conditional pop, and popRounds counts those that have ended; see removal.go.

@@ -1,11 +1,12 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,12 +21,15 @@ import (
 // A handle whose values contain protobuf messages reads each value that it overwrites, copies the fields that it does not know, and
 // writes on the condition that the value is unchanged; see decision 60.
 //
-// Steady writes would starve such a command, and the conditions can make it too large. The handle then keeps only the conditions
-// of the values in which a linearizable read has found unknown fields.
+// After a conflict, the command takes a turn. Writes that bypass the wait queue can still starve it, its conditions can make it too
+// large, and they can fail when a merge proposes it again. In these cases, the handle keeps only the conditions of the values in which
+// a linearizable read has found unknown fields.
 
 const (
-	// maxOverwriteAttempts is the number of attempts that have all conditions.
-	maxOverwriteAttempts = 4
+	// maxOverwriteConflicts is the number of conflicts after which a command omits conditions.
+	maxOverwriteConflicts = 4
+	// policyLifetime is how long a handle caches the merge policy, which can change at run time.
+	policyLifetime = time.Minute
 	// maxOverwriteReads limits the concurrent reads of one command.
 	maxOverwriteReads = 64
 )
@@ -38,8 +42,35 @@ func Overwrites(op *replica.Op) bool {
 	return op.Act.ReplacesValue() && op.Act != replica.PutEphemeral && !op.IsUnique()
 }
 
+// cachedPolicy is a result of reproposes.
+type cachedPolicy struct {
+	reproposes bool
+	expires    time.Time
+}
+
+// reproposes returns exchange.Status.Reproposes. The handle's types must be declared, so that the member knows the policy.
+func (c *Collection) reproposes(ctx context.Context) (bool, error) {
+	if p := c.mergePolicy.Load(); p != nil && time.Now().Before(p.expires) {
+		return p.reproposes, nil
+	}
+	x := &exchange.Describe{Stale: true, WithStatus: true}
+	if err := c.Backend.Perform(ctx, x, exchange.CallRead); err != nil || x.Status == nil {
+		return false, fault.AsNotApplied(err)
+	}
+	c.mergePolicy.Store(&cachedPolicy{x.Status.Reproposes, time.Now().Add(policyLifetime)})
+	return x.Status.Reproposes, nil
+}
+
 // putMessage executes a Put without an identity as an Update, so that concurrent calls for one key share commands and take turns.
 func (c *Collection) putMessage(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
+	if !c.Declared.Load() {
+		return c.Apply(ctx, c.Command(op))
+	}
+	if reproposes, err := c.reproposes(ctx); err != nil {
+		return new(exchange.Reply), 0, err
+	} else if reproposes { // an Update always has a condition
+		return c.Apply(ctx, c.Command(op))
+	}
 	var replaced exchange.Reply
 	_, version, err := c.modifyRow(ctx, op.Key, func(row exchange.Reply) updateStep {
 		replaced = row
@@ -80,30 +111,31 @@ func (c *Collection) preserveExpected(cmd *replica.Command) (ops []replica.Op, e
 
 // executeOverwrite is executeTracked for a handle with messages.
 func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	w := overwrite{Collection: c, given: cmd, targets: blindWrites(&cmd)}
-	if len(w.targets) == 0 || !c.Kind.MergesValues() {
+	w := overwrite{Collection: c, given: cmd, targets: blindWrites(&cmd), isContended: c.delaysInsert(ctx, &cmd)}
+	if (len(w.targets) == 0 && !w.isContended) || !c.Kind.MergesValues() {
 		return executeTracked(ctx, c, cmd)
 	}
-	tentative := cmd.Identity != nil // a conflict must not become the recorded result
-	for attempt := 0; ; attempt++ {
-		w.omitsConditions = w.omitsConditions || attempt >= maxOverwriteAttempts
-		if err := w.awaitAttempt(ctx, attempt); err != nil {
+	var err error
+	if w.omitsConditions, err = c.reproposes(ctx); err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	defer w.endTurn()
+	for stale, conflicts := !w.omitsConditions, 0; ; stale = false {
+		w.omitsConditions = w.omitsConditions || conflicts >= maxOverwriteConflicts
+		if err := w.awaitAttempt(ctx, stale); err != nil {
 			return new(exchange.Reply), 0, fault.AsNotApplied(err)
 		}
-		err := w.build(ctx, attempt == 0)
+		err := w.build(ctx, stale)
 		isLoss := errors.Is(err, fault.ErrTypeMismatch)
 		switch {
-		case attempt == 0 && (isLoss || w.lacksCondition): // the rows may be stale
+		case stale && (isLoss || w.lacksCondition):
 			continue
 		case isLoss:
 			return c.RecordedOr(ctx, cmd.Identity, err)
-		case tentative:
-			w.merged.Identity = new(*cmd.Identity)
-			w.merged.Identity.Tentative = true
 		}
 		res, version := new(exchange.Reply), groups.Index(0)
 		if err == nil {
-			res, version, err = executeTracked(ctx, c, w.merged)
+			res, version, err = w.send(ctx)
 		}
 		switch {
 		case errors.Is(err, groups.ErrTooLarge) && !w.omitsConditions:
@@ -115,12 +147,25 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 		case res.Replayed:
 			return res, version, nil
 		case w.isConflict(res):
-		case tentative && cmd.IsFinal(&res.Result) && !w.merged.IsFinal(&res.Result): // the caller's own condition has failed
-			tentative = false
+			w.isContended = true
+			conflicts++
+		case res.Problem == replica.MustWait && w.turn != 0:
+		case cmd.Identity != nil && cmd.IsFinal(&res.Result) && !w.merged.IsFinal(&res.Result):
+			return w.recordFailure(ctx, res)
 		default:
 			return res, version, nil
 		}
 	}
+}
+
+// delaysInsert reports whether a command inserts into a list for which other callers are waiting. It must then take a turn, because
+// the condition of a Replace fails after any change of the list. A client would need a round trip to find out.
+func (c *Collection) delaysInsert(ctx context.Context, cmd *replica.Command) bool {
+	if !c.IsReplica || !cmd.StartsWith(replica.Insert) || cmd.Since != 0 {
+		return false
+	}
+	_, free, _ := c.Backend.ReadRow(ctx, []replica.Check{{}}) // a replica returns no error
+	return !free
 }
 
 // blindWrites returns the indexes of the operations that overwrite a row without a condition. Whoever adds a condition to a command
@@ -149,30 +194,75 @@ type overwrite struct {
 	targets []int
 	// omitsConditions is set once only the rows with unknown fields get a condition.
 	omitsConditions bool
+	// isContended is set once the command needs a turn. isQueued is set while that turn may be in the wait queue.
+	isContended, isQueued bool
+	turn                  uint64
 
 	// merged is the command that build has made. lacksCondition is set if one of its targets has no condition.
 	merged         replica.Command
 	lacksCondition bool
 }
 
-// awaitAttempt waits until the reads of a repeated attempt include all committed writes.
-func (w *overwrite) awaitAttempt(ctx context.Context, attempt int) error {
-	if attempt == 0 {
-		return nil
+// awaitAttempt waits for the command's turn and, unless stale is set, until the local replica has all committed writes.
+func (w *overwrite) awaitAttempt(ctx context.Context, stale bool) error {
+	if w.isQueued {
+		waiter := replica.Command{Since: w.merged.Since, Turn: w.turn}
+		for _, check := range w.merged.If {
+			waiter.If = append(waiter.If, replica.Check{Key: check.Key})
+		}
+		if err := w.Backend.AwaitTurn(ctx, &waiter); err != nil {
+			return err
+		}
 	}
-	if attempt > 1 { // Strong reports a canceled context
-		w.Backend.Sleep(ctx, ConflictBackoff.Delay(attempt-1, rand.Float64()))
+	if stale || !w.IsReplica {
+		return nil
 	}
 	return w.Backend.Strong(ctx)
 }
 
+// send executes the merged command.
+func (w *overwrite) send(ctx context.Context) (*exchange.Reply, groups.Index, error) {
+	if w.isContended && w.turn == 0 && !w.given.Identity.IsCallerSlot() { // a slot would record MustWait
+		w.turn = w.BeginTurn()
+	}
+	w.merged.Turn = cmp.Or(w.turn, w.given.Turn)
+	if w.given.Identity != nil { // a conflict must not become the recorded result
+		w.merged.Identity = new(*w.given.Identity)
+		w.merged.Identity.Tentative = true
+	}
+	res, version, err := executeTracked(ctx, w.Collection, w.merged)
+	w.isQueued = w.turn != 0 && (err != nil || res.Problem != replica.None)
+	return res, version, err
+}
+
+// endTurn leaves the wait queue.
+func (w *overwrite) endTurn() {
+	if w.turn != 0 {
+		w.EndTurn(w.turn)
+	}
+	if w.isQueued {
+		w.AbandonTurn(QueuedTurn{Turn: w.turn})
+	}
+}
+
+// recordFailure makes the failure of the caller's own condition the result of its identity. The command lacks the added conditions,
+// because their failure would be recorded too, so it must fail even if the caller's checks hold by now.
+func (w *overwrite) recordFailure(ctx context.Context, failed *exchange.Reply) (*exchange.Reply, groups.Index, error) {
+	cmd := w.given
+	cmd.Do = w.merged.Do
+	if key := replica.Text(failed.Key); failed.Problem == replica.CheckFailed { // no row is both missing and present
+		cmd.If = append(slices.Clip(cmd.If), replica.Check{Key: key}, replica.Check{Key: key, Value: new(replica.Text)})
+	}
+	return executeTracked(ctx, w.Collection, cmd)
+}
+
 // build reads the targets, and merges the command with them.
-func (w *overwrite) build(ctx context.Context, isFirst bool) error {
+func (w *overwrite) build(ctx context.Context, stale bool) error {
 	w.merged, w.lacksCondition = w.given, false
 	w.merged.Do, w.merged.If = slices.Clone(w.given.Do), slices.Clip(w.given.If)
 	size := 0
 	for chunk := range slices.Chunk(w.targets, maxOverwriteReads) {
-		rows, err := w.read(ctx, chunk, isFirst)
+		rows, err := w.read(ctx, chunk, stale)
 		if err != nil {
 			return fault.AsNotApplied(err)
 		}
@@ -190,20 +280,20 @@ func (w *overwrite) build(ctx context.Context, isFirst bool) error {
 	return nil
 }
 
-// read returns the rows that operations overwrite. They may be stale.
-func (w *overwrite) read(ctx context.Context, targets []int, isFirst bool) ([]exchange.ReadRow, error) {
+// read returns the rows that operations overwrite. A replica reads its own state; see awaitAttempt.
+func (w *overwrite) read(ctx context.Context, targets []int, stale bool) ([]exchange.ReadRow, error) {
 	rows := make([]exchange.ReadRow, len(targets))
 	var reads errgroup.Group
 	var err error
 	for n, i := range targets {
 		op, x := &w.given.Do[i], &rows[n]
-		x.Key, x.Stale = string(op.Key), true
+		x.Key, x.Stale = string(op.Key), stale || w.IsReplica
 		if op.Act == replica.Replace {
 			x.Selector, x.Index = exchange.RowByIndex, op.Index()
 		}
 		read := func() error { return w.Backend.Perform(ctx, x, exchange.CallRead) }
 		switch {
-		case isFirst && op.Act.Pushes() && !w.IsReplica: // most jobs have new keys, so a client saves the round trip
+		case stale && op.Act.Pushes() && !w.IsReplica: // most jobs have new keys, so a client saves the round trip
 		case w.IsReplica && err == nil:
 			err = read()
 		case !w.IsReplica:
@@ -220,9 +310,11 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int)
 	case w.omitsConditions && w.Types.UnknownField(x.Type, x.Row.Value.Data) == "":
 	case op.Act == replica.Replace: // the elements of a list have no keys to check
 		w.merged.Since, w.merged.History, w.merged.V3 = x.Since, x.History, true
+		w.isContended = w.isContended || x.Contended
 		return 0
 	case w.expectRow(&check, x.Result()) == nil: // no check matches a value that the handle cannot hold
 		w.merged.If = append(w.merged.If, check)
+		w.isContended = w.isContended || x.Contended
 		return len(op.Key) + len(x.Row.Value.Data)
 	}
 	w.lacksCondition = true
@@ -232,5 +324,5 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int)
 // isConflict reports whether the merged command has failed because of a condition that build has added.
 func (w *overwrite) isConflict(res *exchange.Reply) bool {
 	hasFailed := func(check replica.Check) bool { return string(check.Key) == res.Key }
-	return res.Problem == replica.VersionConflict || res.Problem == replica.CheckFailed && slices.ContainsFunc(w.merged.If[len(w.given.If):], hasFailed)
+	return res.Problem == replica.VersionConflict || (res.Problem == replica.CheckFailed && slices.ContainsFunc(w.merged.If[len(w.given.If):], hasFailed))
 }

@@ -32,6 +32,8 @@ type Status struct {
 
 	// Steps is set for a queue whose handlers have used steps.
 	Steps bool
+	// Reproposes is set if the group merges histories by itself, and may then propose commands again.
+	Reproposes bool `json:",omitzero"`
 }
 
 // AddNote appends a note, which may be empty.

@@ -213,8 +213,8 @@ func serveRow(ctx context.Context, m *member, x *exchange.ReadRow) error {
 			if row, ok := data.Table().Get(x.Key); ok && (row.Expires == 0 || row.Expires > m.Now()) {
 				x.Row.Row, x.Found = row, true
 			}
-			x.Contended = data.WaitStatus(&replica.Command{If: []replica.Check{{Key: replica.Text(x.Key)}}}).First != 0
 		}
+		x.Contended = data.WaitStatus(&replica.Command{If: []replica.Check{{Key: replica.Text(x.Key)}}}).First != 0
 		if m.Kind.Rows == replica.KindList || x.OnlyReady() {
 			x.Since, x.History = max(data.Since(data.Changed()), 1), data.History().Number()
 		}

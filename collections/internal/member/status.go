@@ -68,6 +68,8 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	s.Priorities = schema.Priority
 	s.Values = schema.Types
 	s.Bound = int(schema.Capacity)
+	policy := s.Group.Policy
+	s.Reproposes = policy.Merge != "surface" && (c.Local.Access.MergeOption || policy.AvailabilityFirst != 0)
 	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}

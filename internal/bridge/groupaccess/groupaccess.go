@@ -18,6 +18,8 @@ type Access struct {
 	Validators []tickets.Validator
 	// Patience is the timeout for finding a leader.
 	Patience time.Duration
+	// MergeOption is set if the options include a merge policy. The log does not tell MergeRepropose from the default.
+	MergeOption bool
 }
 
 // Of returns the access for a key, the signature of a state machine and options. K is groups.Key and O is groups.Option. P is the
