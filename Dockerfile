@@ -1,5 +1,5 @@
 # An image with the mosaik command, for running "mosaik node". See docs/operate/deploy.md.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -1,6 +1,6 @@
 module github.com/mosaik-go/mosaik
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // latency percentiles in the demo and the benchmarks, in constant memory
@@ -11,7 +11,7 @@ require (
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // ES256K in tickets/jwt; libp2p uses it too
 	github.com/dustin/go-humanize v1.1.0 // sizes such as 512MiB in flags and in the environment
 	github.com/fxamacker/cbor/v2 v2.10.0 // codec.CBOR: deterministic encoding, and limits against hostile input
-	github.com/golang-jwt/jwt/v5 v5.4.0 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
+	github.com/golang-jwt/jwt/v5 v5.5.0 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
 	github.com/google/nftables v0.3.0 // tests: NAT routers in internal/testutil/netlab, without depending on the nft program
 	github.com/insomniacslk/dhcp v0.0.0-20260901064844-234b97448fae // DHCP client, only in the init process of TDX images (cmd/mosaik/internal/guest/init): maintained, pure Go; no library package imports it
 	github.com/libp2p/go-libp2p v0.55.0 // connections, only in internal/net/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
@@ -20,7 +20,6 @@ require (
 	github.com/netresearch/go-cron v0.15.1 // collections.Cron: the maintained fork of robfig/cron, with no dependencies; v0.18 rejects expressions that may be stored, such as the hours 24-6
 	github.com/prometheus/client_golang v1.25.0 // metrics, registered with the program's registerer
 	github.com/quic-go/quic-go v0.67.0 // key types for libp2p's QUIC transport
-	github.com/rogpeppe/go-internal v1.16.0 // indirect
 	github.com/spf13/cobra v1.10.2 // the command: completion and help
 	github.com/spf13/pflag v1.1.0 // cobra's flag package, for errors that name the invalid value
 	github.com/tidwall/btree v1.8.2 // ordered rows of collections: constant-time copies for snapshots and iteration
@@ -104,6 +103,7 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.74.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
+	github.com/rogpeppe/go-internal v1.16.0 // indirect
 	github.com/spaolacci/murmur3 v1.1.0 // indirect
 	github.com/u-root/uio v0.0.0-20230220225925-ffce2a382923 // indirect
 	github.com/x448/float16 v0.8.4 // indirect

@@ -1,7 +1,7 @@
 // The development tools are in a separate module, so that their dependencies do not become dependencies of the library.
 module github.com/mosaik-go/mosaik/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	golang.org/x/perf/cmd/benchstat // the statistics of ./compare

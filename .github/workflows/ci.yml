@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged # The end-to-end tests create network and mount namespaces.
     steps:
       - uses: actions/checkout@v4
@@ -33,7 +33,7 @@ jobs:
       matrix:
         part: [tests, race, sim, e2e, faults, workers, clients, upgrade, beside, hostile, reach, wan, fuzz, qemu, arm, 32bit, windows, wine, winetest, macos, maclike, bench]
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4

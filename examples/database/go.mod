@@ -1,10 +1,10 @@
 module github.com/mosaik-go/mosaik/examples/database
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/mosaik-go/mosaik v0.0.0 // replicates the state machine
-	go.etcd.io/bbolt v1.5.0 // the embedded database: pure Go, with read transactions that can serve as snapshots
+	go.etcd.io/bbolt v1.5.1 // the embedded database: pure Go, with read transactions that can serve as snapshots
 )
 
 require (
@@ -28,7 +28,7 @@ require (
 	github.com/fxamacker/cbor/v2 v2.10.0 // indirect
 	github.com/getsentry/sentry-go v0.27.0 // indirect
 	github.com/gogo/protobuf v1.3.2 // indirect
-	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
+	github.com/golang-jwt/jwt/v5 v5.5.0 // indirect
 	github.com/golang/snappy v0.0.5-0.20231225225746-43d5d4cd4e0e // indirect
 	github.com/ipfs/go-cid v0.6.2 // indirect
 	github.com/jbenet/go-temp-err-catcher v0.1.0 // indirect

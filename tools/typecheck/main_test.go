@@ -10,7 +10,7 @@ import (
 func TestReportsErrorsOfEachSystem(t *testing.T) {
 	module := fstest.MapFS{}
 	for name, source := range map[string]string{
-		"go.mod":           "module m\ngo 1.26",
+		"go.mod":           "module m\ngo 1.27",
 		"a/a.go":           "package a\nfunc size() int { return 1 << 40 }",
 		"a/a_linux.go":     "package a\nfunc OnlyLinux() {}",
 		"a/helper_test.go": "//go:build unix\n\npackage a\nfunc helper() {}",

@@ -2,7 +2,7 @@
 
 module init
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/insomniacslk/dhcp v0.0.0-20260901064844-234b97448fae

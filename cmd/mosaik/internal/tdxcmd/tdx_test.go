@@ -281,7 +281,7 @@ func TestTDXBuildIsReproducible(t *testing.T) {
 	build := func() map[string]string {
 		dir := t.TempDir()
 		for name, text := range map[string]string{
-			"go.mod":  "module example.com/orders\n\ngo 1.26\n",
+			"go.mod":  "module example.com/orders\n\ngo 1.27\n",
 			"main.go": "package main\n\nimport \"fmt\"\n\nfunc main() { fmt.Println(\"hello\") }\n",
 		} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
