@@ -25,7 +25,8 @@ func (g *handle) admitLargeCall(ctx context.Context, op string, commands []byte,
 		return nil
 	}
 	if blockers := g.host.Types().PreviousRelease(s); blockers != "" {
-		return previousLimitError(op, blockers+"; upgrade all members")
+		return &callError{op: op, outcome: ErrTooLarge,
+			note: "the limit is 1 MiB, and 256 KiB for a job's result, because " + blockers + "; upgrade all members"}
 	}
 	if !needsFormat {
 		return nil
@@ -62,11 +63,17 @@ func (g *handle) allowLargeValues(ctx context.Context, op string) error {
 		return notApplied(op, err)
 	}
 	if blockers := g.host.Types().Disconnected(s); s.Online && blockers != "" {
-		return previousLimitError(op, blockers+" and may run v0.14; start or remove the missing members")
+		return &callError{op: op, outcome: unknownReleaseError{}, note: blockers + " and may run v0.14; start or remove the missing members"}
 	}
 	return g.annotateError(callFailure(op, core.FailedOffline, nil))
 }
 
-func previousLimitError(op, reason string) error {
-	return &callError{op: op, outcome: ErrTooLarge, note: "the limit is 1 MiB, and 256 KiB for a job's result, because " + reason}
+// unknownReleaseError is an ErrOffline for a large value that must wait for a disconnected member. Unlike ErrTooLarge, it lets
+// callers retry instead of discarding the value.
+type unknownReleaseError struct{}
+
+func (unknownReleaseError) Error() string {
+	return ErrNotApplied.Error() + ": the first large value needs all members"
 }
+
+func (unknownReleaseError) Unwrap() error { return ErrOffline }

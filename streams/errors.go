@@ -24,7 +24,7 @@ var (
 	// are notified of the number of items that they missed. [mosaik.Network.Close] returns it too.
 	ErrUnsent = node.ErrUnsent
 	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes], or than 1 MiB while a consumer runs v0.14.
-	ErrTooLarge = errors.New("streams: the encoded item is too large")
+	ErrTooLarge = engine.ErrTooLarge
 	// ErrKeyLimit reports that an item would take a producer with the policy [KeepLatest] beyond [MaxLatestKeys] or
 	// [MaxLatestBytes]. An item of a known key fails only if it is larger than the item that it replaces.
 	// [Producer.Forget] makes room.
@@ -66,13 +66,9 @@ func (e *ExistsError[T]) Is(target error) bool { return target == ErrExists }
 
 // publicError converts an error of the engine to the corresponding error of this package.
 func publicError(err error) error {
-	if err == nil {
-		return nil
-	}
-	if tooLarge, ok := err.(*engine.TooLargeError); ok {
-		return fmt.Errorf("%w: %v", ErrTooLarge, tooLarge)
-	}
 	switch {
+	case err == nil:
+		return nil
 	case errors.Is(err, engine.ErrClosed), sentinel.IsExactly(err, node.ErrClosed):
 		return ErrClosed
 	case errors.Is(err, engine.ErrOffline):

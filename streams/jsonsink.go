@@ -67,7 +67,7 @@ func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
 	if len(item) > MaxItemBytes {
-		return publicError(&engine.TooLargeError{Size: len(item)})
+		return ErrTooLarge
 	}
 	if exactErr != nil && s.typed == nil { // only now, because some consumers cannot convert types
 		return cmp.Or(s.sink.Retype(ctx, t.optional.Schema), fmt.Errorf("%w: %w; set it, or make the field a pointer", ErrEncode, exactErr))

@@ -23,11 +23,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/monotime"
+	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
-// MaxAppendBytes limits the encoded items of one append.
-const MaxAppendBytes = groups.MaxCallBytes - 4096
+const (
+	// MaxAppendBytes limits the encoded items of one append.
+	MaxAppendBytes = groups.MaxCallBytes - 4096
+	// maxSmallBatchBytes is the limit with clientopt.WithSmallBatch, which is the MaxAppendBytes of v0.14.
+	maxSmallBatchBytes = sizelimit.Previous - 4096
+)
 
 // Log implements both Log and LogClient. It writes with commands and reads with exchanges, which a replica handle
 // serves itself.
@@ -151,7 +156,11 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 	if err != nil {
 		return Span{}, false, err
 	}
-	items, err := l.encodeItems(n, item)
+	limit := MaxAppendBytes
+	if n > 1 && clientopt.SmallBatch(ctx) {
+		limit = maxSmallBatchBytes
+	}
+	items, err := l.encodeItems(n, item, limit)
 	if err != nil {
 		return Span{}, false, err
 	}
@@ -171,8 +180,8 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 	}
 }
 
-// encodeItems returns the argument of replica.AppendOp.
-func (l *Log) encodeItems(n int, item func(i int) any) (_ replica.Text, err error) {
+// encodeItems returns the argument of replica.AppendOp, which may have up to limit bytes.
+func (l *Log) encodeItems(n int, item func(i int) any, limit int) (_ replica.Text, err error) {
 	codecs := l.coll.Types.Pin()
 	if codecs == nil {
 		return "", fault.NotApplied(coding.ErrUndeclared)
@@ -190,12 +199,12 @@ func (l *Log) encodeItems(n int, item func(i int) any) (_ replica.Text, err erro
 		}
 		prefix := replica.AppendItemPrefix(scratch[:0], *value)
 		size := len(prefix) + len(*value)
-		if all.Len()+size > MaxAppendBytes {
+		if all.Len()+size > limit {
 			*value = nil // do not keep a huge buffer in the pool
-			return "", fmt.Errorf("collections: %w: item %d of %d takes the append beyond %d bytes", groups.ErrTooLarge, i+1, n, MaxAppendBytes)
+			return "", fmt.Errorf("collections: %w: item %d of %d takes the append beyond %d bytes", groups.ErrTooLarge, i+1, n, limit)
 		}
 		if i == 0 { // the other items are likely to have a similar size
-			all.Grow(size * min(n, MaxAppendBytes/size))
+			all.Grow(size * min(n, limit/size))
 		}
 		all.Write(prefix)
 		all.Write(*value)

@@ -21,6 +21,9 @@ type formats struct{}
 // Formats implements groupformat.Machine.
 func (*stateMachine) Formats() groupformat.Formats { return formats{} }
 
+// Format implements groupformat.Machine.
+func (m *stateMachine) Format() uint8 { return uint8(m.data.Format()) }
+
 func (formats) Latest() uint8 { return uint8(replica.Format9) }
 
 func (formats) OfCommand(command []byte, floor uint8) uint8 {

@@ -15,12 +15,12 @@ import (
 
 // A client of v0.14 cannot decode a value above maxPreviousText, and would retry the request as if the member had failed. Only a
 // collection in replica.Format9 has such values. The client can still use its other values, but it cannot take items, because
-// it could lose one.
+// it could lose one. That also holds if a result or a batch has raised the format, because the state does not record the cause.
 
 // maxPreviousText is the size of the largest string that a client of v0.14 decodes, in bytes.
 const maxPreviousText = 2 * sizelimit.Previous
 
-var errPreviousClient = errors.New("the collection has values above 1 MiB, which v0.14 cannot receive; upgrade this client")
+var errPreviousClient = errors.New("the collection has accepted a write above the size limits of v0.14; upgrade this client")
 
 // performForPrevious is Perform for a client of v0.14.
 func (h *clientHost) performForPrevious(ctx context.Context, digest uint64, x exchange.Exchange, flush func() error) error {

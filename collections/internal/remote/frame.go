@@ -26,7 +26,7 @@ const (
 	// full page followed by a change, whose old and new values may each have twice the size of a write.
 	MaxRequest  = sizelimit.Max + 2<<20
 	MaxResponse = 7 * sizelimit.Max
-	// These are the same limits in v0.14.
+	// previousMaxRequest and previousMaxResponse are the lower limits of v0.14.
 	previousMaxRequest  = 3 << 20
 	previousMaxResponse = 12 << 20
 

@@ -42,9 +42,9 @@ const (
 	changeOverhead = 160 // memory of a change without its strings, in bytes
 
 	maxChanges     = 16 << 10 // maximum number of retained changes
-	maxChangeBytes = 4 << 20  // maximum memory of the retained changes, in bytes
+	maxChangeBytes = 4 << 20  // maximum memory of the retained changes, in bytes, without changeLog.large
 
-	largeChangeBytes = maxChangeBytes / 2
+	largeChangeBytes = maxChangeBytes / 2 // memory of a change, in bytes, above which it becomes changeLog.large
 
 	maxBlockLen   = maxChanges / 64     // maximum number of changes in a block
 	maxBlockBytes = maxChangeBytes / 64 // memory of a block, in bytes, at which a new block is started

@@ -6,6 +6,7 @@ import tempfile
 import time
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import celery
 import kombu
@@ -13,6 +14,7 @@ import mosaik
 from celery.app.task import Context
 from celery.exceptions import ImproperlyConfigured
 from kombu.common import Broadcast
+from kombu.exceptions import EncodeError
 from kombu.utils import json
 
 TRANSPORT, TIMEOUT = "mosaik.celery:Transport", 60
@@ -203,13 +205,35 @@ class BackendTest(unittest.TestCase):
 
     def test_many_children(self):
         app, task = self.app(), celery.uuid()
-        children = [app.AsyncResult(f"{i:01000}") for i in range(6000)]
+        children = [app.AsyncResult(f"{i:01000}") for i in range(1500)]
         request = Context(id=task)
         request.children.extend(children)
         with self.assertLogs("mosaik", "WARNING"):
             app.backend.mark_as_done(task, 1, request)
         self.assertEqual(app.AsyncResult(task).get(TIMEOUT), 1)
-        self.assertEqual(app.AsyncResult(task).children, children[:3000])
+        self.assertEqual(app.AsyncResult(task).children, children[:750])
+
+    def test_large_result_keeps_its_children(self):
+        app, task = self.app(), celery.uuid()
+        request = Context(id=task)
+        request.children.append(app.AsyncResult("child"))
+        app.backend.mark_as_done(task, "x" * 2_000_000, request)
+        self.assertEqual(app.AsyncResult(task).children, request.children)
+
+    def test_state_survives_a_lower_limit(self):
+        app, task, large = self.app(), celery.uuid(), "x" * 2_000_000
+        store = app.backend._store
+        ask = store.ask
+
+        def ask_beside_previous_release(request):
+            if len(request.body or b"") > 1 << 20:
+                raise mosaik.Error("resource_exhausted", "a member runs v0.14", status=413)
+            return ask(request)
+
+        with mock.patch.object(store, "ask", ask_beside_previous_release):
+            self.assertRaisesRegex(EncodeError, "v0.14", app.backend.mark_as_done, task, large)  # fails the task
+            app.backend.mark_as_failure(task, ValueError(large))
+        self.assertRaisesRegex(EncodeError, "v0.14", app.AsyncResult(task).get, TIMEOUT)
 
     def test_rpc_is_rejected(self):
         self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")

@@ -38,7 +38,9 @@ func TestLargestItems(t *testing.T) {
 				c := must(streams.Consume[string](net.Node(1)))(t)
 				const prefix = 4 // the length of a string
 				item := tooLarge[:streams.MaxItemBytes-prefix-1]
-				wantError(t, p.Send(t.Context(), "ab"+item), streams.ErrTooLarge, "the limit is 4194304")
+				if err := p.Send(t.Context(), "ab"+item); err != streams.ErrTooLarge { // programs may compare it directly
+					t.Fatalf("got %v, want the unwrapped ErrTooLarge", err)
+				}
 				for _, key := range []string{"a", "b", "c"} {
 					check(t, p.Send(t.Context(), key+item))
 				}

@@ -12,7 +12,8 @@ import (
 //
 // That release also cannot restore the snapshot of a collection with large values, and would skip the commands that store them. Such
 // a command is submitted only once the types of the history end with wire.LargeValues. The leader adds that mark on request, when
-// no member runs v0.14. Without a large value, a collection never gets the mark, so v0.14 can still join it.
+// no member runs v0.14. Without a large value, a collection never gets the mark, so v0.14 can still join it. A history
+// whose seed has large values starts with the mark.
 
 // SetPreviousLimit implements Engine.
 func (r *Replica) SetPreviousLimit(peerID id.PeerID) { r.peers[peerID].previousLimit = true }

@@ -67,7 +67,7 @@ func (s *seeder) usable() bool {
 	// The seed describes this member and the policy, so a change of either needs a new seed. The exception is a history for which this
 	// member has voted: a quorum may have chosen it, and it cannot start from another seed.
 	b := &s.r.bootstrapper
-	upToDate := s.state.Ancestry.Founders[0] == s.selfMember() && s.state.Policy == b.initialPolicy(b.expected())
+	upToDate := s.state.Ancestry.Founders[0] == s.selfMember() && s.state.Ancestry.Policy == b.initialPolicy(b.expected())
 	return upToDate || s.votedFor(&s.state.Ancestry)
 }
 
@@ -99,13 +99,13 @@ func (s *seeder) ready() bool {
 }
 
 // SeedState returns the engine's part of the snapshot that Output.Seed requests. source identifies the initial state,
-// and user and at are the index and time of its last command.
-func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, error) {
+// and user and at are the index and time of its last command. types are the initial command types, and may be empty.
+func SeedState(state []byte, source id.ID, user Index, at clock.Time, types wire.Types) ([]byte, error) {
 	s, err := DecodeState(state)
 	if err != nil {
 		return nil, err
 	}
-	s.UserIndex, s.Time = user, at
+	s.UserIndex, s.Time, s.Policy.Types = user, at, types
 	s.Ancestry.Parents = []wire.Parent{{
 		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm,
 		Commands: user, Reason: wire.Restored,

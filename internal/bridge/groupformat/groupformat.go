@@ -20,6 +20,9 @@ type Machine interface {
 	// Peek returns the content of a snapshot for a caller that does not store it, so a snapshot that is due remains due.
 	Peek() io.WriterTo
 
+	// Format returns the format of the current state.
+	Format() uint8
+
 	// Formats returns the formats of the state machine.
 	Formats() Formats
 }

@@ -16,19 +16,21 @@ import (
 // largeItemDetail is the reason of that rejection.
 const largeItemDetail = "the producer retains an item above 1 MiB, which v0.14 cannot receive; upgrade the consumer"
 
-// TooLargeError reports an item that exceeds a size limit.
-type TooLargeError struct {
-	Size     int       // in bytes
-	Consumer id.PeerID // the consumer whose limit is lower than wire.MaxItem, or zero
+// ErrTooLarge reports an item above wire.MaxItem.
+var ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", wire.MaxItem)
+
+// previousLimitError is an ErrTooLarge for an item that a consumer of v0.14 cannot receive.
+type previousLimitError struct {
+	size     int // in bytes
+	consumer id.PeerID
 }
 
-func (e *TooLargeError) Error() string {
-	if e.Consumer.IsZero() {
-		return fmt.Sprintf("it has %d bytes, and the limit is %d", e.Size, wire.MaxItem)
-	}
-	return fmt.Sprintf("it has %d bytes, and the limit is %d while consumer %s runs v0.14; upgrade the consumer",
-		e.Size, sizelimit.Previous, e.Consumer.Short())
+func (e *previousLimitError) Error() string {
+	return fmt.Sprintf("streams: the encoded item has %d bytes, and the limit is %d while consumer %s runs v0.14; upgrade the consumer",
+		e.size, sizelimit.Previous, e.consumer.Short())
 }
+
+func (*previousLimitError) Unwrap() error { return ErrTooLarge }
 
 func hasPreviousLimit(s transport.Stream) bool { return sizelimit.IsPrevious(s.PeerVersions().Max) }
 
@@ -43,7 +45,7 @@ func maxFrameOf(s transport.Stream) int {
 // checkSize returns an error if an item of size bytes cannot be sent to all consumers.
 func (s *Sink) checkSize(size int) error {
 	if size > wire.MaxItem {
-		return &TooLargeError{Size: size}
+		return ErrTooLarge
 	}
 	s.fanMu.Lock()
 	defer s.fanMu.Unlock()
@@ -57,7 +59,7 @@ func (s *Sink) checkConsumersLocked(size int) error {
 	}
 	for _, ps := range s.subs {
 		if ps.previousLimit {
-			return &TooLargeError{Size: size, Consumer: ps.channel.Consumer}
+			return &previousLimitError{size: size, consumer: ps.channel.Consumer}
 		}
 	}
 	return nil

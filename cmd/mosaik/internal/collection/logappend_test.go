@@ -86,6 +86,35 @@ func TestAppendLines(t *testing.T) {
 	}
 }
 
+// Several lines never share an append above 1 MiB, which would exclude v0.14. A single line may be larger.
+func TestAppendLinesInSmallBatches(t *testing.T) {
+	t.Parallel()
+	type padded struct {
+		Text    string
+		Padding [4096]byte
+	}
+	line := func(size int) string { return `{"Text":"` + strings.Repeat("x", size) + "\"}\n" }
+	for name, in := range map[string]string{
+		"items that are larger than their JSON": strings.Repeat("{}\n", 300),
+		"short lines after a long one":          line(900_000) + line(100_000) + strings.Repeat("{}\n", 20),
+		"short line after a large item":         line(2<<20) + "{}\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newTestLog[padded](t)
+				r, err := l.appendLines(AppendOptions{Source: "file"}, strings.NewReader(in))
+				if err != nil || r.Appended != strings.Count(in, "\n") {
+					t.Fatalf("got %+v, %v", r, err)
+				}
+				// The sequence number of an append is the number of its first line.
+				if last, _, err := l.client.LastSequence(t.Context(), "file"); err != nil || last == 1 {
+					t.Errorf("the last append starts at line %d (%v), want several appends", last, err)
+				}
+			})
+		})
+	}
+}
+
 // chunks returns a reader that delivers n lines at a time.
 func chunks(lines []string, n int) io.Reader {
 	var parts []io.Reader

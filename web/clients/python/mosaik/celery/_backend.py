@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import contextvars
+import functools
 import itertools
 import math
 import time
@@ -22,9 +23,10 @@ from kombu.utils.encoding import bytes_to_str
 from .._attempts import Request
 from .._encoding import encoded, parameters
 from .._errors import Error, is_missing, is_temporary, logger
+from .._runtime import T
 from ._chords import Chord
 from ._publishers import call, chord_patience
-from ._store import MAX_VALUE_BYTES, open_store, too_large
+from ._store import MAX_BATCH_BYTES, MAX_VALUE_BYTES, open_store, too_large
 from ._waiting import MAX_WATCHED, watch
 
 Meta = dict[str, Any]  # the state of a task, with its result
@@ -92,27 +94,44 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def delete(self, key: str) -> None:
         self._store.map("results").delete(key)
 
-    def _encode_meta(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None) -> str:
+    def _write_meta(
+        self, write: Callable[[str], T], task_id: str, result: Any, state: str, traceback: Any, request: Any
+    ) -> T:
+        """Pass an encoded state to write, which is repeated through outages. Raise EncodeError if it is too large."""
+
+        def send(text: str) -> T:
+            try:
+                return self._store.retry(lambda: write(text))
+            except Error as e:
+                if e.status != 413:  # The limit is lower while a member runs v0.14.
+                    raise
+                raise EncodeError(f"the result is too large: {e}") from e
+
         try:
-            return self._fit({**self._get_result_meta(result, state, traceback, request), "task_id": task_id})
+            return send(self._fit({**self._get_result_meta(result, state, traceback, request), "task_id": task_id}))
         except EncodeError as e:
             if state not in states.EXCEPTION_STATES:
                 raise
             # Celery would record nothing if the failure itself cannot be stored.
             meta = self._get_result_meta(self.prepare_exception(e), state, None, None)
-            return self.encode({**meta, "task_id": task_id, "children": []})
+            return send(self.encode({**meta, "task_id": task_id, "children": []}))
 
-    def _fit(self, meta: Meta) -> str:
+    def _fit(self, full: Meta) -> str:
         """Encode a state, with as much of Celery's own metadata as the size limit allows."""
-        full, text = meta, self._serialize(meta)
-        while len(encoded(text)) > MAX_VALUE_BYTES:
-            if children := meta.get("children"):
-                meta = {**meta, "children": children[: len(children) // 2]}
-            elif meta.get("args") or meta.get("kwargs"):  # result_extended adds them.
-                meta = {**full, "args": None, "kwargs": None}
-            else:
-                return _checked(text)
-            text = self._serialize(meta)
+        for limit in (MAX_BATCH_BYTES, MAX_VALUE_BYTES):  # Metadata alone must not exclude v0.14 from the map.
+            meta, text = full, self._serialize(full)
+            while (size := len(encoded(text))) > limit:
+                if children := meta.get("children"):
+                    meta = {**meta, "children": children[: len(children) // 2]}
+                elif meta.get("args") or meta.get("kwargs"):  # result_extended adds them.
+                    meta = {**full, "args": None, "kwargs": None}
+                else:
+                    break
+                text = self._serialize(meta)
+            if size <= limit:
+                break
+        else:
+            raise EncodeError(too_large("the result", size))
         if omitted := [name for name in full if meta[name] is not full[name]]:
             logger.warning("the result of the task %s is too large for all its %s", meta["task_id"], ", ".join(omitted))
         return text
@@ -120,19 +139,16 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def _store_result(
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
     ) -> Any:
-        key, value = self.get_key_for_task(task_id), self._encode_meta(task_id, result, state, traceback, request)
+        key = self.get_key_for_task(task_id)
         ttl = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None
-        query, body = (
-            parameters(key=key, ttl=self.expires if ttl is None else self.prepare_expires(ttl)),
-            encoded(value),
-        )
+        query = parameters(key=key, ttl=self.expires if ttl is None else self.prepare_expires(ttl))
 
-        def write() -> None:
+        def write(value: str) -> None:
             """Write the state unless the task has succeeded. The first state of a task needs one request."""
             path, condition = self._store.path("map", "results"), {"If-None-Match": "*"}
             while True:
                 try:
-                    self._store.ask(Request("PUT", path, query, body, condition))
+                    self._store.ask(Request("PUT", path, query, encoded(value), condition))
                     return
                 except Error as e:
                     if e.status != 412:
@@ -141,7 +157,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
                 if current and self.decode(current)["status"] == states.SUCCESS:
                     return
 
-        self._store.retry(write)
+        self._write_meta(write, task_id, result, state, traceback, request)
         return result
 
     def _read(self, key: str, timeout: float | None = None) -> tuple[str | None, dict[str, str]]:
@@ -265,11 +281,9 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.group and request.id):
             return
-        chord, part = (
-            self._chord(request.group),
-            self._encode_meta(request.id, self.encode_result(result, state), state),
-        )
-        if not self._store.retry(lambda: chord.add_part(request.id, request.group_index, part)):
+        chord = self._chord(request.group)
+        add_part = functools.partial(chord.add_part, request.id, request.group_index)
+        if not self._write_meta(add_part, request.id, self.encode_result(result, state), state, None, None):
             return
         stored, callback = self._store.retry(chord.read), maybe_signature(request.chord, app=self.app)
         if stored.get("sender") != request.id:  # A concurrent delivery of this member has finished the chord.
