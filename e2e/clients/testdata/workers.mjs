@@ -9,7 +9,7 @@ const group = connect().log("items").workers("w", { orderBy: "Key", skipTrimmed:
 const stop = new AbortController();
 const [attempts, finished] = [[], []];
 let lost = 0;
-console.warn = console.error = (text) => (lost += Number(/(\d+) lost, and the oldest/.exec(text)?.[1] ?? 0));
+console.warn = console.error = (text) => (lost += Number(/has removed (\d+) unread items/.exec(text)?.[1] ?? 0));
 
 async function handle(job) {
   attempts.push(job.key);

@@ -16,7 +16,7 @@ losses: list[int] = []
 
 class Losses(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
-        losses.extend(map(int, re.findall(r"(\d+) lost, and the oldest", record.getMessage())))
+        losses.extend(map(int, re.findall(r"has removed (\d+) unread items", record.getMessage())))
 
 
 async def handle(job: mosaik.AsyncJob) -> None:
