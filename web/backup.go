@@ -26,7 +26,8 @@ func Backups() Option {
 	}
 }
 
-const archiveType = "application/x-tar"
+// archiveType is generic, because generators of OpenAPI clients omit a response of the type application/x-tar.
+const archiveType = "application/octet-stream"
 
 // receiverGrace is the time that a client has to abort a download before it receives the manifest. A small archive fits into
 // the buffers of the connection, so successful writes do not show that the client could store it.
