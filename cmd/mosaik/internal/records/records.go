@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 	"unicode"
 
 	"github.com/mosaik-go/mosaik/groups"
@@ -212,7 +213,10 @@ func (t *Table) syntaxError(at *cursor, err error) error {
 	if e, ok := errors.AsType[*json.SyntaxError](again); ok {
 		offset := at.offset + e.Offset - 1
 		at = t.source.newCursor()
-		_, readErr := at.skipWhile(func(byte) bool { return at.offset < offset })
+		last, readErr := at.skipWhile(func(byte) bool { return at.offset < offset })
+		if !utf8.RuneStart(last) { // the offset is the end of the invalid character
+			at.column--
+		}
 		err = errors.Join(e, readErr)
 	}
 	return fmt.Errorf("line %d, column %d: invalid JSON: %w", at.line, at.column, err)
