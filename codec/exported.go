@@ -61,7 +61,10 @@ func isSequence(k reflect.Kind) bool {
 
 // checkExported returns an error if a field is set in v, but not in the value that encoded decodes to.
 func (o *opaque) checkExported(v reflect.Value, encoded []byte) error {
-	o.sampled.Do(o.trySamples)
+	// A sync.Once would deadlock if the binary methods use a codec for the type itself.
+	if !o.sampled.Load() && !o.sampled.Swap(true) {
+		o.trySamples()
+	}
 	var decoded reflect.Value
 	for _, f := range o.exported {
 		if f.survives.Load() || !isSet(v, f.path, MaxDepth) {
@@ -93,7 +96,9 @@ func (o *opaque) trySamples() {
 			continue
 		}
 		decoded, err := o.decodeNew(encoded)
-		f.survives.Store(err == nil && isSet(decoded, f.path, MaxDepth))
+		if err == nil && isSet(decoded, f.path, MaxDepth) {
+			f.survives.Store(true)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
@@ -19,7 +20,7 @@ type opaque struct {
 	registered *registration
 	// exported holds the fields that binary methods must preserve.
 	exported []*exportedField
-	sampled  sync.Once // calls trySamples
+	sampled  atomic.Bool // set once trySamples has started
 	// zeros returns the encodings of the zero value.
 	zeros func() [][]byte
 }

@@ -1,11 +1,14 @@
 package codec
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"reflect"
 	"strings"
 	"sync"
+
+	"github.com/mosaik-go/mosaik/internal/base/gojson"
 )
 
 // Register gives a codec to the type T, which the program need not own. T then works wherever [For] and [Key] are used, and
@@ -24,14 +27,21 @@ import (
 // the same name for T, so change the name if the bytes change. [Former] reads data that was stored before T had a codec.
 //
 // Register panics if T has a codec with another name, if a codec that contains T has already been created, or if T is unnamed,
-// predeclared, or a type that mosaik's own data contains, such as time.Time.
+// predeclared, or a type that mosaik's own data contains, such as time.Time. It also panics if marshal is json.Marshal, and would omit
+// an unexported field.
 func Register[T, P any](name string, marshal func(P) ([]byte, error), unmarshal func([]byte, P) error) {
 	t := registrable(reflect.TypeFor[T]())
-	err := register(t, reflect.TypeFor[P](), &registration{
-		name:      name,
-		marshal:   func(v any) ([]byte, error) { return marshal(v.(P)) },
-		unmarshal: func(src []byte, v any) error { return unmarshal(src, v.(P)) },
-	})
+	var err error
+	if reflect.ValueOf(marshal).Pointer() == reflect.ValueOf(json.Marshal).Pointer() { // it silently omits unexported fields
+		err = gojson.CheckStandard(t)
+	}
+	if err == nil {
+		err = register(t, reflect.TypeFor[P](), &registration{
+			name:      name,
+			marshal:   func(v any) ([]byte, error) { return marshal(v.(P)) },
+			unmarshal: func(src []byte, v any) error { return unmarshal(src, v.(P)) },
+		})
+	}
 	if err != nil {
 		panic(fmt.Errorf("codec: cannot register %v: %w", t, err))
 	}
@@ -65,7 +75,7 @@ func registrable(t reflect.Type) reflect.Type {
 
 func register(t, parameter reflect.Type, r *registration) error {
 	// The definitions of collections and other data of mosaik itself contain these types, and all programs must read them.
-	isShared := t.PkgPath() == "time" || t.PkgPath() == "encoding/json" || strings.HasSuffix(t.PkgPath(), "/mosaik/id")
+	isShared := t.PkgPath() == "time" || strings.HasPrefix(t.PkgPath(), "encoding/json") || strings.HasSuffix(t.PkgPath(), "/mosaik/id")
 	switch {
 	case r.name == "" || strings.ContainsFunc(r.name, func(c rune) bool { return !isNameRune(c) }):
 		return fmt.Errorf("the name %q must consist of letters, digits, _ and -", r.name)

@@ -123,10 +123,12 @@ func TestRegisteredKeys(t *testing.T) {
 func TestRegisterMisuse(t *testing.T) {
 	type used struct{ N int }
 	type unused struct{ N int }
+	type private struct{ Inner struct{ n int } } //lint:ignore U1000 the test expects this field to be rejected
 	codec.Must(codec.For[[]used]())
 	for want, register := range map[string]func(){
 		"call Register earlier": func() { codec.Register[used]("json", json.Marshal, json.Unmarshal) },
 		`the codec "json"`:      func() { codec.Register[payload]("other", json.Marshal, json.Unmarshal) },
+		"is not exported":       func() { codec.Register[private]("json", json.Marshal, json.Unmarshal) },
 		"must consist of":       func() { codec.Register[unused]("a)", json.Marshal, json.Unmarshal) },
 		"must take a":           func() { codec.Register[unused]("be", marshalSealed, unmarshalSealed) },
 		"type Name time.Time":   func() { codec.Register[time.Time]("json", json.Marshal, json.Unmarshal) },

@@ -313,7 +313,7 @@ func joinPath(path, name string) string {
 // invalidKeyError returns the error for a key type that contains a pointer, such as the location of a time.Time. The ==
 // operator compares the addresses in such keys.
 func invalidKeyError(path string, t reflect.Type) error {
-	return pathError(path, "%v is not a valid map key: equal values can differ under ==", t)
+	return pathError(path, "%v is not a valid map key: equal values can differ under ==; use a number, a string, or a type without pointers", t)
 }
 
 // pathError returns an error that is prefixed with the path of the offending field.

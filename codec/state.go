@@ -73,11 +73,11 @@ func (f frozenState) WriteTo(w io.Writer) (int64, error) {
 
 // saveState converts an encoded value of the shape root to a saved state.
 func saveState(root *shape, encoded []byte) ([]byte, error) {
-	u := rootUsage(root)
-	if _, err := u.record(&reader{buf: encoded}); err != nil {
+	reduced, err := usedShapeOf(root, encoded)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %v: %w", ErrValue, root.typ, err)
 	}
-	description := describe(u.usedShape())
+	description := describe(reduced)
 	used, err := parse(description)
 	if err != nil {
 		return nil, fmt.Errorf("%w %v: %w", ErrType, root.typ, err)
@@ -121,7 +121,8 @@ func (s *State) Restore(from io.Reader) error {
 		return err
 	}
 	if len(x.unread) > 0 {
-		return fmt.Errorf("%w: the snapshot has data in %s, which %v lacks", ErrLoss, strings.Join(x.unread, " and "), own.typ)
+		return fmt.Errorf("%w: the snapshot has data in %s, which %v lacks; to remove a field, first let a command set it to zero",
+			ErrLoss, strings.Join(x.unread, " and "), own.typ)
 	}
 	// Unused fields take memory but no input, so the limit of maxInflation does not apply.
 	buildSteps(x.done)

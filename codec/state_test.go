@@ -127,6 +127,19 @@ func TestStateAcrossVersions(t *testing.T) {
 	})
 }
 
+func TestUnusedFieldThatRecurses(t *testing.T) {
+	type flat struct{ Price, FilledAt int }
+	type linked struct {
+		Price, FilledAt int
+		Parent          *linked
+	}
+	before := save(t, &struct{ Open, Done []flat }{[]flat{{Price: 1}}, []flat{{2, 3}}})
+	after := save(t, &struct{ Open, Done []linked }{[]linked{{Price: 1}}, []linked{{2, 3, nil}}})
+	if !bytes.Equal(before, after) {
+		t.Errorf("version 1 saves\n%q\nand version 2\n%q", before, after)
+	}
+}
+
 // Stored snapshots have this format.
 func TestStateFormat(t *testing.T) {
 	state := ledgerV1{Height: 3, Accounts: map[uint16]accountV1{7: {Name: "a", Balance: -1}}, Tree: &treeV1{N: 1}}

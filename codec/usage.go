@@ -6,7 +6,8 @@ import (
 )
 
 // usage records what the values at one position in a type use. Positions are tracked separately even if they have the same Go type,
-// because versions of a program may share types differently. Only a recursive type, which has unlimited positions, has one usage.
+// because versions of a program may share types differently. Only a type whose values recurse, and so have unlimited positions, has
+// one usage.
 type usage struct {
 	of *shape
 	// recursive has an entry for each recursive shape of the whole type. The entry is nil until its usage is needed.
@@ -31,19 +32,40 @@ type usedPart struct {
 // The indices of the element and the key in usage.parts.
 const elemPart, keyPart = 0, 1
 
-// rootUsage returns the usage of a whole type.
-func rootUsage(root *shape) *usage {
+// usedShapeOf returns the type that has only what an encoded value of the shape root uses.
+func usedShapeOf(root *shape, encoded []byte) (*shape, error) {
 	recursive := map[*shape]*usage{}
 	for _, s := range reachable(root, nil, map[*shape]bool{}) {
-		below := map[*shape]bool{}
-		for child := range s.children() {
-			reachable(child, nil, below)
-		}
-		if below[s] {
+		if containsItself(s) {
 			recursive[s] = nil
 		}
 	}
-	return usageOf(root, recursive)
+	for {
+		u := usageOf(root, recursive)
+		if _, err := u.record(&reader{buf: encoded}); err != nil {
+			return nil, err
+		}
+		used, settled := u.usedShape(), true
+		for s, shared := range recursive {
+			recursive[s] = nil
+			// Another version of the type may lack the unused field that closes the cycle, and must save the same bytes.
+			if shared != nil && shared.used != nil && !containsItself(shared.used) {
+				delete(recursive, s)
+				settled = false
+			}
+		}
+		if settled {
+			return used, nil
+		}
+	}
+}
+
+func containsItself(s *shape) bool {
+	below := map[*shape]bool{}
+	for child := range s.children() {
+		reachable(child, nil, below)
+	}
+	return below[s]
 }
 
 func usageOf(s *shape, recursive map[*shape]*usage) *usage {

@@ -201,7 +201,7 @@ func (s schema) commands() bond.Commands {
 func (s *schema) checkCompatible(theirs bond.Commands) error {
 	switch {
 	case s.codec != theirs.Codec:
-		return fmt.Errorf("commands are encoded as %q here and as %q there", s.codec, theirs.Codec)
+		return fmt.Errorf("commands are encoded as %q here and as %q there; all programs need the same WithCodec and codec.Register", s.codec, theirs.Codec)
 	case s.fingerprint == theirs.Fingerprint:
 		return nil
 	case s.description == "" || theirs.Type == "":
@@ -241,7 +241,8 @@ func (s *schema) checkStored(stored []byte) ([]byte, error) {
 		return s.encode(), nil
 	}
 	if !s.canRead(storedSchema) {
-		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, storedSchema, s)
+		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; use the type and the codec.Register calls that wrote "+
+			"the log, or start a new group by giving the state machine another Signature", ErrSchemaMismatch, storedSchema, s)
 	}
 	if !storedSchema.untyped {
 		return stored, nil // valid until the active type changes; see encodeWithType

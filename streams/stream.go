@@ -76,7 +76,8 @@ func (s *stream[T]) resolve(of wire.Schema) (any, error) {
 	}
 	switch {
 	case of.Codec != s.codec.Name():
-		return nil, fmt.Errorf("the producer uses the codec %s, but the consumer uses %s", of.Codec, s.codec.Name())
+		return nil, fmt.Errorf("the producer uses the codec %s, but the consumer uses %s; both need the same WithCodec and codec.Register",
+			of.Codec, s.codec.Name())
 	case of.Fingerprint == s.codec.Fingerprint():
 		return nil, nil
 	}

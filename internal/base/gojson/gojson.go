@@ -1,0 +1,138 @@
+// Package gojson converts between JSON and Go values as encoding/json does, with these differences:
+//
+//   - A mosaik tag names or excludes a field, and takes precedence over the name in its json tag.
+//   - A struct that has binary methods, but neither JSON nor text methods, is the Base64 of their output.
+//   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for invalid
+//     UTF-8, for an array of another length, and for a top-level object that has none of the struct's fields.
+package gojson
+
+import (
+	"bytes"
+	"encoding"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+)
+
+// standard selects the behavior of encoding/json, except where that loses data. The legacy rules for methods skip those of a
+// value that is not addressable, such as a big.Int in a map.
+var standard = json.JoinOptions(jsonv1.DefaultOptionsV1(),
+	jsonv1.CallMethodsWithLegacySemantics(false), jsonv1.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false))
+
+// Converter converts the values of one type. It is safe for concurrent use.
+type Converter struct {
+	// Plain is set if the members of the JSON have the names that package codec gives to the fields, apart from their case, and if
+	// no part of the type has a JSON form of its own.
+	Plain bool
+	// HasMethods is set if a part of the type other than time.Time converts itself, so that it may reject its own output.
+	HasMethods bool
+
+	options json.Options
+	// object is the struct that the type is or points to, or nil if there is none or if it converts itself.
+	object reflect.Type
+}
+
+var converters sync.Map // reflect.Type -> *Converter
+
+// For returns the converter for the type t. Its error names the field that JSON cannot represent, and a remedy.
+func For(t reflect.Type) (*Converter, error) {
+	if c, ok := converters.Load(t); ok {
+		return c.(*Converter), nil
+	}
+	s := survey{seen: map[reflect.Type]bool{}, standIns: map[reflect.Type]reflect.Type{}}
+	if err := s.visit(t, t.String()); err != nil {
+		return nil, err
+	}
+	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, options: standard}
+	if len(s.standIns) > 0 { // the functions slow down each value
+		c.options = json.JoinOptions(standard, s.substitution())
+	}
+	if object := pointee(t); object.Kind() == reflect.Struct && !ConvertsItself(object) && !isBinary(object) {
+		c.object = object
+	}
+	converters.Store(t, c)
+	return c, nil
+}
+
+// CheckStandard returns an error if encoding/json itself would omit an unexported field of the type t.
+func CheckStandard(t reflect.Type) error {
+	s := survey{seen: map[reflect.Type]bool{}, standIns: map[reflect.Type]reflect.Type{}, ignoresBinary: true}
+	return s.visit(t, t.String())
+}
+
+// Marshal returns the JSON of the value that v points to.
+func (c *Converter) Marshal(v any) ([]byte, error) { return json.Marshal(v, c.options) }
+
+// Unmarshal stores JSON in the zero value that v points to.
+func (c *Converter) Unmarshal(text []byte, v any) error {
+	if err := json.Unmarshal(text, v, c.options); err != nil || c.object == nil {
+		return err
+	}
+	value := reflect.ValueOf(v)
+	for value.Kind() == reflect.Pointer && !value.IsNil() {
+		value = value.Elem()
+	}
+	if value.IsZero() && c.lacksAllFields(text) {
+		return fmt.Errorf("the object has none of the fields of %v", c.object)
+	}
+	return nil
+}
+
+// lacksAllFields reports whether text is an object that has members, but none for a field of the struct.
+func (c *Converter) lacksAllFields(text []byte) bool {
+	var members map[string]jsontext.Value
+	if !bytes.Contains(text, []byte(":")) || json.Unmarshal(text, &members, standard) != nil {
+		return false
+	}
+	for name := range members {
+		probe, _ := json.Marshal(map[string]any{name: nil}) // the name is valid
+		if json.Unmarshal(probe, reflect.New(c.object).Interface(), c.options, json.RejectUnknownMembers(true)) == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// substitution returns the options that convert the surveyed types as their stand-ins.
+func (s *survey) substitution() json.Options {
+	standIns := s.standIns
+	marshal := func(e *jsontext.Encoder, v any) error {
+		switch standIn, ok := standIns[reflect.TypeOf(v)]; {
+		case !ok:
+			return errors.ErrUnsupported // selects the default
+		case standIn != nil:
+			return json.MarshalEncode(e, reflect.NewAt(standIn, reflect.ValueOf(v).UnsafePointer()).Interface())
+		}
+		data, err := marshalBinary(v)
+		if err != nil {
+			return err
+		}
+		return json.MarshalEncode(e, append([]byte{}, data...)) // nil would be null
+	}
+	unmarshal := func(d *jsontext.Decoder, v any) error {
+		switch standIn, ok := standIns[reflect.TypeOf(v)]; {
+		case !ok:
+			return errors.ErrUnsupported
+		case standIn != nil:
+			return json.UnmarshalDecode(d, reflect.NewAt(standIn, reflect.ValueOf(v).UnsafePointer()).Interface())
+		}
+		var data []byte
+		if err := json.UnmarshalDecode(d, &data); err != nil || data == nil {
+			return err
+		}
+		return v.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
+	}
+	return json.JoinOptions(json.WithMarshalers(json.MarshalToFunc(marshal)), json.WithUnmarshalers(json.UnmarshalFromFunc(unmarshal)))
+}
+
+// marshalBinary returns the binary form of a value for which isBinary holds.
+func marshalBinary(v any) ([]byte, error) {
+	if a, ok := v.(encoding.BinaryAppender); ok {
+		return a.AppendBinary(nil)
+	}
+	return v.(encoding.BinaryMarshaler).MarshalBinary()
+}
