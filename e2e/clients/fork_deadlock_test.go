@@ -4,6 +4,8 @@ package clients
 
 import (
 	"net/http/httptest"
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
@@ -29,9 +31,13 @@ func TestForkLockDoesNotDeadlock(t *testing.T) {
 	}
 	t.Run("gevent", func(t *testing.T) {
 		t.Parallel()
-		script := python.command(t, server.URL, "fork_gevent", ca)
-		script.Path = pythonWith(t, "gevent==26.9.0")
-		script.Args[0] = script.Path // Python finds its virtual environment by this name.
+		script, venv := python.command(t, server.URL, "fork_gevent", ca), t.TempDir()
+		proctest.MustRun(t, exec.Command(script.Path, "-m", "venv", venv))
+		output, err := proctest.Run(t, exec.Command(filepath.Join(venv, "bin", "pip"), "install", "--quiet", "--no-compile",
+			"--disable-pip-version-check", "--target", script.Dir, "gevent==26.9.0"))
+		if err != nil {
+			tier.Unavailable(t, "cannot install gevent: %v\n%s", err, output)
+		}
 		proctest.Start(t, script).Finish()
 	})
 }

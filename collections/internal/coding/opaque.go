@@ -44,14 +44,11 @@ func mayReject(t reflect.Type, description string) bool {
 	return isOpaque(description)
 }
 
-// isStable reports whether the binary methods of t are unlikely to differ between programs. That holds for fixed-size scalars and
-// arrays of them, such as a UUID, and for addresses and URLs.
+// isStable reports whether the binary methods of t are unlikely to differ between programs. That holds for arrays of numbers, such
+// as a UUID, and for addresses and URLs. A single number may be an enumeration that rejects the values of later releases.
 func isStable(t reflect.Type) bool {
-	if t.Kind() == reflect.Array {
-		return isStable(t.Elem())
-	}
-	isScalar := reflect.Bool <= t.Kind() && t.Kind() <= reflect.Float64
-	return isScalar || t.PkgPath() == "net/netip" || t.PkgPath() == "net/url"
+	isNumbers := t.Kind() == reflect.Array && reflect.Int <= t.Elem().Kind() && t.Elem().Kind() <= reflect.Float64
+	return isNumbers || t.PkgPath() == "net/netip" || t.PkgPath() == "net/url"
 }
 
 // CheckValueDecodes returns the error of [Types.DecodeValue].

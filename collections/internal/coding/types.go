@@ -43,6 +43,8 @@ type Types struct {
 	Registered, registeredKeys bool
 	// examined identifies the latest schema that adoptFormer has seen. It is nil before the first one.
 	examined atomic.Pointer[schemaVersion]
+	// foreignKeys is set if the latest schema has another key type, whose bytes might decode to arbitrary keys.
+	foreignKeys atomic.Bool
 	// hasMethods is set if a part of the Go type of the values has binary methods or a registered codec.
 	hasMethods bool
 	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
@@ -150,6 +152,8 @@ var (
 	// ErrUndeclared reports a JSON handle to a collection without a schema.
 	ErrUndeclared = errors.New("no program has declared the types of the collection")
 
+	errForeignKeys = fmt.Errorf("%w: the collection's keys have another type or codec", fault.ErrTypeMismatch)
+
 	ErrTooManyTypes = errors.New("the collection has too many versions of its value type; export it and import it into a new collection")
 )
 
@@ -242,6 +246,9 @@ func (t *Types) DecodeKey(text string, k any) error {
 	c := t.Current.Load()
 	if c == nil {
 		return ErrUndeclared
+	}
+	if t.foreignKeys.Load() {
+		return errForeignKeys
 	}
 	buf := Buffers.Get().(*[]byte)
 	defer Buffers.Put(buf)
@@ -391,10 +398,16 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 	if t.Registered && s.Declared() {
 		t.adoptFormer(s)
 	}
-	if !t.JSON && HasJSONValues(s) {
-		t.adoptJSONValues()
+	if !t.JSON {
+		if HasJSONValues(s) {
+			t.adoptJSONValues()
+		}
+		if differs := s.Declared() && s.Key != t.Current.Load().Row.Key; differs != t.foreignKeys.Load() {
+			t.foreignKeys.Store(differs)
+		}
+		return
 	}
-	if !t.JSON || !s.Declared() {
+	if !s.Declared() {
 		return
 	}
 	defer t.adoptVersions(s.Versions()) // it needs the codecs first

@@ -30,6 +30,8 @@ const (
 	maxOverwriteConflicts = 4
 	// policyLifetime is how long a handle caches the merge policy, which can change at run time.
 	policyLifetime = time.Minute
+	// maxInsertDelay keeps steady waiters from starving an insertion; see delayInsert.
+	maxInsertDelay = time.Second
 	// maxOverwriteReads limits the concurrent reads of one command.
 	maxOverwriteReads = 64
 )
@@ -111,8 +113,9 @@ func (c *Collection) preserveExpected(cmd *replica.Command) (ops []replica.Op, e
 
 // executeOverwrite is executeTracked for a handle with messages.
 func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	w := overwrite{Collection: c, given: cmd, targets: blindWrites(&cmd), isContended: c.delaysInsert(ctx, &cmd)}
-	if (len(w.targets) == 0 && !w.isContended) || !c.Kind.MergesValues() {
+	w := overwrite{Collection: c, given: cmd, targets: blindWrites(&cmd)}
+	if len(w.targets) == 0 || !c.Kind.MergesValues() {
+		c.delayInsert(ctx, &cmd)
 		return executeTracked(ctx, c, cmd)
 	}
 	var err error
@@ -158,14 +161,18 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 	}
 }
 
-// delaysInsert reports whether a command inserts into a list for which other callers are waiting. It must then take a turn, because
-// the condition of a Replace fails after any change of the list. A client would need a round trip to find out.
-func (c *Collection) delaysInsert(ctx context.Context, cmd *replica.Command) bool {
+// delayInsert lets the callers that wait for a list go before a command that inserts into it, because the condition of a Replace fails
+// after any change of the list. The command takes no turn, which would delay all later insertions. A client would need a round trip.
+func (c *Collection) delayInsert(ctx context.Context, cmd *replica.Command) {
 	if !c.IsReplica || !cmd.StartsWith(replica.Insert) || cmd.Since != 0 {
-		return false
+		return
 	}
-	_, free, _ := c.Backend.ReadRow(ctx, []replica.Check{{}}) // a replica returns no error
-	return !free
+	anyRow := []replica.Check{{}}
+	if _, free, _ := c.Backend.ReadRow(ctx, anyRow); !free { // a replica returns no error
+		ctx, cancel := context.WithTimeout(ctx, maxInsertDelay)
+		defer cancel()
+		_ = c.Backend.AwaitTurn(ctx, &replica.Command{If: anyRow}) // the command is valid in any case
+	}
 }
 
 // blindWrites returns the indexes of the operations that overwrite a row without a condition. Whoever adds a condition to a command
@@ -314,7 +321,7 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int)
 		return 0
 	case w.expectRow(&check, x.Result()) == nil: // no check matches a value that the handle cannot hold
 		w.merged.If = append(w.merged.If, check)
-		w.isContended = w.isContended || x.Contended
+		w.isContended = w.isContended || (x.Contended && len(w.targets) == 1) // a waiting batch would make all rows contended
 		return len(op.Key) + len(x.Row.Value.Data)
 	}
 	w.lacksCondition = true

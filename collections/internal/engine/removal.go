@@ -20,11 +20,14 @@ import (
 // Steady writes would starve that pop. After maxPopRounds it omits the condition, and puts the element back if it turns out to be
 // another one that the handle cannot decode. Types whose decoders rarely fail, such as UUIDs, rely on that alone.
 //
-// A pop with an identity always has the condition. The group would record it as a success, so its repetition would return an element
-// that was put back.
+// A pop with an identity puts nothing back, because the group has recorded the element as its result, which a repetition returns.
 
-// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition.
-const maxPopRounds = 3
+const (
+	// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition.
+	maxPopRounds = 3
+	// maxIdentifiedPopRounds is the number of conflicts after which a pop with an identity does so.
+	maxIdentifiedPopRounds = 10
+)
 
 // ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
 // element.
@@ -53,9 +56,9 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 	}
 	cmd := c.Command(op)
 	cmd.Identity = id.Identity(&cmd, 0)
-	if cmd.Identity == nil && !c.Types.MayRejectRows {
+	if !c.Types.MayRejectRows {
 		res, version, err := c.Apply(ctx, cmd)
-		return c.checkRemoved(ctx, op, res, version, err)
+		return c.checkRemoved(ctx, cmd, res, version, err)
 	}
 	firstRound := c.popRounds.Load()
 	for conflicts := 0; ; conflicts++ {
@@ -63,11 +66,12 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 		if err := Acquire(ctx, c.popTurn); err != nil {
 			return new(exchange.Reply), 0, err
 		}
-		if cmd.Identity == nil && c.popRounds.Load()-firstRound >= maxPopRounds {
+		isStarved := c.popRounds.Load()-firstRound >= maxPopRounds && (cmd.Identity == nil || conflicts >= maxIdentifiedPopRounds)
+		if isStarved {
 			<-c.popTurn
-			return c.readAndRemove(ctx, op, nil, false)
+			return c.readAndRemove(ctx, cmd, false)
 		}
-		res, version, err := c.readAndRemove(ctx, op, cmd.Identity, true)
+		res, version, err := c.readAndRemove(ctx, cmd, true)
 		c.popRounds.Add(1)
 		<-c.popTurn
 		if err != nil || !res.Conflicted() || res.Replayed {
@@ -79,18 +83,16 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 	}
 }
 
-// readAndRemove executes op if the handle can decode the next element. If conditional is set, the result may be a conflict.
-func (c *Collection) readAndRemove(ctx context.Context, op replica.Op, o *replica.Identity, conditional bool) (*exchange.Reply, groups.Index, error) {
-	x, next, err := c.readNext(ctx, op)
+// readAndRemove executes a removal if the handle can decode the next element. If conditional is set, the result may be a conflict.
+func (c *Collection) readAndRemove(ctx context.Context, cmd replica.Command, conditional bool) (*exchange.Reply, groups.Index, error) {
+	x, next, err := c.readNext(ctx, cmd.Do[0])
 	if errors.Is(err, fault.ErrTypeMismatch) {
-		res, version, err := c.RecordedOr(ctx, o, fault.NotApplied(err))
-		return c.checkRemoved(ctx, op, res, version, err)
+		res, version, err := c.RecordedOr(ctx, cmd.Identity, fault.NotApplied(err))
+		return c.checkRemoved(ctx, cmd, res, version, err)
 	}
 	if err != nil {
 		return new(exchange.Reply), 0, fault.AsNotApplied(err)
 	}
-	cmd := c.Command(op)
-	cmd.Identity = o
 	if conditional {
 		cmd.Since, cmd.History, cmd.V3 = x.Condition(), x.History, true
 	}
@@ -98,7 +100,7 @@ func (c *Collection) readAndRemove(ctx context.Context, op replica.Op, o *replic
 	if err == nil && res.Key == next.Key && res.Priority == next.Priority && res.Value == next.Value {
 		return res, version, nil
 	}
-	return c.checkRemoved(ctx, op, res, version, err)
+	return c.checkRemoved(ctx, cmd, res, version, err)
 }
 
 // readNext reads the element that op would remove, and returns the result that op would have. It fails with ErrTypeMismatch if the
@@ -152,8 +154,8 @@ func (c *Collection) decodeError(res *exchange.Reply) (err error) {
 	return fault.CannotHold(err)
 }
 
-// checkRemoved returns the outcome of op, unless the handle cannot decode the removed element. It then puts the element back.
-func (c *Collection) checkRemoved(ctx context.Context, op replica.Op, res *exchange.Reply, version groups.Index, err error) (*exchange.Reply, groups.Index, error) {
+// checkRemoved returns the outcome of a removal, unless the handle cannot decode the removed element. It then puts the element back.
+func (c *Collection) checkRemoved(ctx context.Context, cmd replica.Command, res *exchange.Reply, version groups.Index, err error) (*exchange.Reply, groups.Index, error) {
 	if err != nil {
 		return res, version, err
 	}
@@ -161,11 +163,11 @@ func (c *Collection) checkRemoved(ctx context.Context, op replica.Op, res *excha
 	switch {
 	case cause == nil:
 		return res, version, nil
-	case res.Replayed:
-		return new(exchange.Reply), 0, fmt.Errorf("collections: an earlier attempt has removed the element: %w", cause)
+	case cmd.Identity != nil:
+		return new(exchange.Reply), 0, fmt.Errorf("collections: the element was removed; repeat the call in a program that can decode it: %w", cause)
 	}
 	first := make(chan error, 1)
-	started := c.Background(func() { c.putBack(op, res, first) }) // it must outlast ctx
+	started := c.Background(func() { c.putBack(cmd.Do[0], res, first) }) // it must outlast ctx
 	if !started {
 		first <- groups.ErrClosed
 	}

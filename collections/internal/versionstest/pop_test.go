@@ -204,6 +204,17 @@ func TestPopWithKeyPutsNothingBack(t *testing.T) {
 	})
 }
 
+func TestPopWithKeyDoesNotStarve(t *testing.T) {
+	eachPop(t, func(t *testing.T, l *lab, p poppable) {
+		p.push("old")
+		p.len() // the replica has applied the push
+		pushes := raceWithPop(t, p, 0)
+		if got, err := p.pop(collections.WithIdempotencyKey(l.ctx, "k")); got == "" || *pushes > 30 {
+			t.Errorf("the pop returns %q and %v after %d writes", got, err, *pushes)
+		}
+	})
+}
+
 // popCommands returns the number of commands with which 16 goroutines pop 160 entries through one handle.
 func popCommands[V any](l *lab, value V) int {
 	name := fmt.Sprintf("%T", value)
@@ -257,17 +268,17 @@ func (c *color) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// A pop of a scalar does not read first, unless it has a key.
+// A scalar may be an enumeration, so its pop reads first.
 func TestPopKeepsScalarThatItCannotDecode(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
 		v := must(collections.NewVec[color](l.Node(0), "v"))
 		must(v.Clear(l.ctx))
 		must(must(collections.NewVec[collections.JSON](l.Node(0), "v")).PushBack(l.ctx, envelopeJSON("\x0d")))
-		for ctx, want := range map[context.Context]collections.Version{l.ctx: 2, collections.WithIdempotencyKey(l.ctx, "k"): 0} {
+		for _, ctx := range []context.Context{l.ctx, collections.WithIdempotencyKey(l.ctx, "k")} {
 			before := v.Version()
 			l.expectRejected(second(v.PopFront(ctx)), "unknown color")
-			if n := v.Version() - before; n != want || v.Len() != 1 {
-				t.Errorf("the pop sends %d commands, want %d, and leaves %d elements", n, want, v.Len())
+			if n := v.Version() - before; n != 0 || v.Len() != 1 {
+				t.Errorf("the pop sends %d commands, and leaves %d elements", n, v.Len())
 			}
 		}
 	})

@@ -223,6 +223,28 @@ func TestPrioritiesIgnoreCodec(t *testing.T) {
 	checkPriorities[label, string](t, "a", "a!")
 }
 
+func TestKeysOfAnotherTypeAreSkipped(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		must(must(collections.NewMap[[2]byte, int](l.Node(0), "m")).Put(l.ctx, [2]byte{1, 2}, 1))
+		other := must(collections.NewMap[[2]int8, int](l.Node(1), "m"))
+		l.WaitFor("the entry", func() bool { return other.Len() == 1 })
+		for key := range other.Keys() {
+			t.Errorf("got the key %v", key)
+		}
+	})
+}
+
+func TestResultWithoutExportedFields(t *testing.T) {
+	simulate(t, "", func(_ *testing.T, l *lab) {
+		q := must(collections.NewPriorityQueue[int, int, int](l.Node(0), "q"))
+		must(q.SetPolicy(l.ctx, collections.JobPolicy{ResultTTL: time.Hour}))
+		must(q.Enqueue(l.ctx, collections.JobSpec[int, int, int]{}))
+		if err := must(q.Take(l.ctx, time.Minute)).SetResult(errors.New("text")); !errors.Is(err, codec.ErrValue) {
+			l.t.Errorf("got %v, want ErrValue", err)
+		}
+	})
+}
+
 func TestCollectionRequiresItsCodec(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
 		check(withCodec().put(l, 0, 1, false))

@@ -1,7 +1,7 @@
 """Checks that a bounded queue loses neither a job nor a dead letter. The queue "mails" has room for one job."""
 
 import threading
-from collections.abc import Callable
+from typing import Callable
 
 import mosaik
 

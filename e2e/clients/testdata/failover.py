@@ -3,7 +3,7 @@
 import sys
 import threading
 import time
-from collections.abc import Callable
+from typing import Callable
 
 import mosaik
 from support import equal, wait_until

@@ -9,9 +9,8 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from typing import Any
+from typing import Any, Callable
 from unittest import mock
 
 import mosaik
@@ -23,7 +22,7 @@ net, url = mosaik.connect(), os.environ["MOSAIK_WEB_URL"]
 def rejected(do: Callable[..., object], *args: Any, **options: Any) -> None:
     try:
         do(*args, **options)
-    except TypeError, ValueError:
+    except (TypeError, ValueError):
         return
     except mosaik.Error as e:
         equal((e.code, e.effect), ("invalid_argument", "none"))

@@ -1,11 +1,13 @@
 """The floods and the outages of the model."""
 
+from __future__ import annotations
+
 import asyncio
 import functools
 import math
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any
+from collections.abc import Awaitable, Coroutine
+from typing import Any, Callable
 
 import mosaik
 from model_steps import Lock, is_unclaimed

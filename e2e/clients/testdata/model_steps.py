@@ -1,10 +1,12 @@
 """The steps of the model that run while the servers respond."""
 
+from __future__ import annotations
+
 import asyncio
 import functools
 import math
-from collections.abc import Awaitable, Callable
-from typing import Any
+from collections.abc import Awaitable
+from typing import Any, Callable
 
 import mosaik
 from model_support import (

@@ -5,7 +5,7 @@ import os
 import sys
 import threading
 import traceback
-from collections.abc import Callable
+from typing import Callable
 
 import mosaik
 from support import equal, wait_until

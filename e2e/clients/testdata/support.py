@@ -1,7 +1,7 @@
 """Assertions for the test scripts."""
 
 import time
-from collections.abc import Callable
+from typing import Callable
 
 import mosaik
 

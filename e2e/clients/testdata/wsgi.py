@@ -1,7 +1,6 @@
 """A WSGI application that uses the client while it is loaded, and responds to /USER with that user's data."""
 
-from collections.abc import Callable
-from typing import Any
+from typing import Any, Callable
 
 import mosaik
 

@@ -26,20 +26,15 @@ const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading fro
 /** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
 
-/** Return a module of Node.js. Bundlers would try to resolve an import. @param {string} name @returns {any} */
-export const builtin = (name) => /** @type {any} */ (globalThis).process.getBuiltinModule(name);
+/** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
+export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
 
-/** Return the header that names this process as a worker. Browsers send none. @returns {Record<string, string>} */
-export function workerHeaders() {
+/** Return the header that names this process as a worker. Browsers send none. @returns {Promise<Record<string, string>>} */
+export async function workerHeaders() {
   const { process, document } = /** @type {any} */ (globalThis);
   if (document || !process?.versions?.node) return {};
   try {
-    const [host, pid] = [
-      builtin("os")
-        .hostname()
-        .replace(/[^!-~]/g, "?"),
-      `:${process.pid}`,
-    ];
+    const [host, pid] = [(await importBuiltin("os")).hostname().replace(/[^!-~]/g, "?"), `:${process.pid}`];
     return { "Mosaik-Worker": host.slice(0, maxWorkerName - pid.length) + pid };
   } catch {
     return {}; // The runtime does not reveal the host name.
@@ -47,10 +42,11 @@ export function workerHeaders() {
 }
 
 /** Return a new idempotency key. */
-export function randomKey() {
+export async function randomKey() {
+  const source = globalThis.crypto ?? (await importBuiltin("crypto")).webcrypto; // Node.js 18 has no global crypto.
   // randomUUID is six times as fast in Node.js, but it is missing on pages that were not loaded over TLS.
-  if (crypto.randomUUID) return crypto.randomUUID().replaceAll("-", "");
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+  if (source.randomUUID) return source.randomUUID().replaceAll("-", "");
+  return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
 /**
@@ -86,12 +82,11 @@ async function fetchClient(url, request) {
 
 /**
  * Return the undici dispatcher that fetch would use, or undefined unless fetch is the original function of Node.js.
- * A program can replace the dispatcher, for example to use a proxy. Version 1 of its interface always uses HTTP/1.1, for
- * which the limits on connections are made, whereas version 2 negotiates HTTP/2.
+ * A program can replace the dispatcher, for example to use a proxy.
  */
 function fetchDispatcher() {
   const key = Symbol.for("undici.globalDispatcher.1");
-  if (!String(fetch).includes("internal/deps/undici")) return undefined;
+  if (!/lazyUndici|internal\/deps\/undici/.test(String(fetch))) return undefined;
   if (!(key in globalThis)) new Headers(); // Node.js loads undici on first use.
   return /** @type {any} */ (globalThis)[key];
 }
@@ -214,10 +209,10 @@ export async function defaultClient(url, request) {
 
 /**
  * Return a client for Node.js that trusts only the certificate authorities in a PEM file, which fetch cannot do.
- * @param {string} ca the contents of the file @returns {HTTPClient}
+ * @param {string} ca the contents of the file @returns {Promise<HTTPClient>}
  */
-export function privateCAClient(ca) {
-  const https = builtin("https");
+export async function privateCAClient(ca) {
+  const https = await importBuiltin("https");
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
   return (url, { body, onHandshake, ...options }) => {

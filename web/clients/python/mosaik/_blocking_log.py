@@ -1,9 +1,11 @@
 """The blocking interface of the durable log."""
 
+from __future__ import annotations
+
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any
+from typing import Any, Callable
 
 from ._blocking_jobs import JobSource
 from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Position, Span

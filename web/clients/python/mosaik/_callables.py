@@ -1,13 +1,14 @@
 """Checks and calls the functions that a program passes to a pool."""
 
-import annotationlib
+from __future__ import annotations
+
 import asyncio
 import functools
 import inspect
 import signal
 import threading
-from collections.abc import Awaitable, Callable
-from typing import Any, NoReturn
+from collections.abc import Awaitable
+from typing import Any, Callable, NoReturn
 
 from ._runtime import Flag, Runtime, process_id
 
@@ -32,9 +33,8 @@ def check_callable(name: str, function: object, arguments: int = 1, allow_async:
     if is_async(function) and not allow_async:
         raise TypeError(f"{name} is a coroutine function: use mosaik.connect_async")
     try:
-        # A decorator may supply arguments, and an annotation may use a name that only a type checker imports.
-        signature = inspect.signature(function, follow_wrapped=False, annotation_format=annotationlib.Format.STRING)
-    except TypeError, ValueError:  # Some built-in functions have no signature.
+        signature = inspect.signature(function, follow_wrapped=False)  # A decorator may supply arguments.
+    except (TypeError, ValueError):  # Some built-in functions have no signature.
         return
     try:
         signature.bind(*[None] * arguments)

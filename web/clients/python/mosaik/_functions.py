@@ -1,9 +1,10 @@
 """Serves a function to callers in any language."""
 
+from __future__ import annotations
+
 import dataclasses
 import time
-from collections.abc import Callable
-from typing import Any
+from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request
 from ._callables import call_guarded, check_callable

@@ -1,5 +1,7 @@
 """The description of a job to enqueue."""
 
+from __future__ import annotations
+
 import dataclasses
 from collections.abc import Mapping
 from typing import Any

@@ -1,5 +1,7 @@
 """Name resolution that does not block a request. socket.getaddrinfo has no timeout, so it runs in a thread."""
 
+from __future__ import annotations
+
 import contextlib
 import dataclasses
 import encodings.idna  # noqa: F401  # getaddrinfo would load it late, and a failure to load a codec is permanent.
@@ -8,8 +10,8 @@ import ssl
 import threading
 import time
 import weakref
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Callable
 
 from ._runtime import process_id
 

@@ -1,10 +1,12 @@
 """Passes deliveries from background threads to the thread that runs Kombu's callbacks."""
 
+from __future__ import annotations
+
 import collections
 import selectors
 import socket
 import threading
-from collections.abc import Callable
+from typing import Callable
 
 from .._runtime import select_sockets
 

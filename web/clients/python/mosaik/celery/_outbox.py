@@ -1,8 +1,9 @@
 """Sends events and the replies to control commands in the background, so that they never block an event loop."""
 
+from __future__ import annotations
+
 import threading
-from collections.abc import Callable
-from typing import NamedTuple
+from typing import Callable, NamedTuple
 
 from .._errors import logger
 from .._runtime import process_id
