@@ -191,7 +191,7 @@ func TestLogPositions(t *testing.T) {
 		}
 		must(l.AppendFrom(t.Context(), strings.Repeat("s", 1024), 1, payments(401, 401, collections.MaxAppendBytes-16)...))
 		checkRead(t, l, at(400), next, "400-401")
-	}, collections.KeepBytes(2<<20))
+	}, collections.KeepBytes(2*collections.MaxAppendBytes))
 }
 
 func TestParsePosition(t *testing.T) {
