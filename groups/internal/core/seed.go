@@ -105,7 +105,8 @@ func SeedState(state []byte, source id.ID, user Index, at clock.Time, types wire
 	if err != nil {
 		return nil, err
 	}
-	s.UserIndex, s.Time, s.Policy.Types = user, at, types
+	s.UserIndex, s.Time = user, at
+	s.Policy.Types = types
 	s.Ancestry.Parents = []wire.Parent{{
 		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm,
 		Commands: user, Reason: wire.Restored,
