@@ -32,14 +32,26 @@ apt_get() {
 	"${apt[@]}" "$@" >/dev/null 2>&1 || { "${apt[@]}" update && "${apt[@]}" "$@" >/dev/null; }
 }
 
+# check_runtimes fails unless Python and Node.js are recent enough for the clients. Debian's packages are too old.
+check_runtimes() {
+	if ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
+		echo "put Python 3.15 or later, with venv, on the PATH as python3; found: $(python3 --version 2>/dev/null || echo none)" >&2
+		return 1
+	fi
+	if ! node -e 'process.exit(Number(parseInt(process.versions.node) < 26))' 2>/dev/null || ! command -v npm >/dev/null; then
+		echo "put Node.js 26 or later, with npm, on the PATH; found: $(node --version 2>/dev/null || echo none)" >&2
+		return 1
+	fi
+}
+
 # install_tools installs the Debian packages of the programs that are missing. It fails if it cannot install them.
 install_tools() {
 	local tool missing=()
-	for tool in chromium:chromium curl:curl gcc:gcc gunicorn:gunicorn ip:iproute2 node:nodejs npm:npm \
-		openssl:openssl python3:python3 shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
+	check_runtimes
+	for tool in chromium:chromium curl:curl gcc:gcc ip:iproute2 openssl:openssl \
+		shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 	done
-	python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 	if [ ${#missing[@]} -gt 0 ] && ! apt_get install -y --no-install-recommends "${missing[@]}"; then
 		echo "cannot install ${missing[*]}: install these programs, or run as root on Debian" >&2
 		return 1

@@ -1,13 +1,11 @@
 """Runs workloads with asyncio; see main.go. It reads a task from each line of its input, and prints the result."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
 import time
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 Task = dict[str, Any]
 

@@ -83,6 +83,18 @@ func (c client) command(t *testing.T, url, script string, args ...string) *exec.
 	return cmd
 }
 
+// pythonWith returns the interpreter of a new virtual environment, in which pip has installed the given requirements.
+func pythonWith(t *testing.T, requirements ...string) string {
+	t.Helper()
+	venv := t.TempDir()
+	proctest.MustRun(t, exec.Command(tier.Tool(t, python.program), "-m", "venv", venv))
+	args := append([]string{"install", "--quiet", "--no-compile", "--disable-pip-version-check"}, requirements...)
+	if output, err := proctest.Run(t, exec.Command(filepath.Join(venv, "bin", "pip"), args...)); err != nil {
+		tier.Unavailable(t, "cannot install %v: %v\n%s", requirements, err, output)
+	}
+	return filepath.Join(venv, "bin", "python")
+}
+
 func copyFile(from, dir string) error {
 	text, err := os.ReadFile(from)
 	if err != nil {

@@ -4,8 +4,6 @@ package clients
 
 import (
 	"net/http/httptest"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
@@ -31,13 +29,9 @@ func TestForkLockDoesNotDeadlock(t *testing.T) {
 	}
 	t.Run("gevent", func(t *testing.T) {
 		t.Parallel()
-		script, venv := python.command(t, server.URL, "fork_gevent", ca), t.TempDir()
-		proctest.MustRun(t, exec.Command(script.Path, "-m", "venv", venv))
-		output, err := proctest.Run(t, exec.Command(filepath.Join(venv, "bin", "pip"), "install", "--quiet", "--no-compile",
-			"--disable-pip-version-check", "--target", script.Dir, "gevent==26.9.0"))
-		if err != nil {
-			tier.Unavailable(t, "cannot install gevent: %v\n%s", err, output)
-		}
+		script := python.command(t, server.URL, "fork_gevent", ca)
+		script.Path = pythonWith(t, "gevent==26.9.0")
+		script.Args[0] = script.Path // Python finds its virtual environment by this name.
 		proctest.Start(t, script).Finish()
 	})
 }

@@ -40,9 +40,9 @@ func TestForkDuringHandshake(t *testing.T) {
 
 // The workers of gunicorn --preload inherit a client that was already used, and each request gets its own user's data.
 func TestGunicornPreload(t *testing.T) {
-	tier.Need(t, tier.CI, "it runs gunicorn")
+	tier.Need(t, tier.CI, "it installs gunicorn")
 	t.Parallel()
-	gunicorn := tier.Tool(t, "gunicorn")
+	program := pythonWith(t, "gunicorn==27.0.1")
 	gateway := testnet.Loopback(t, 1).Node(0)
 	users := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "users"))
 	const workers = 4
@@ -51,7 +51,8 @@ func TestGunicornPreload(t *testing.T) {
 		check(t, err)
 	}
 	script := python.command(t, serve(t, web.Handler(gateway)), "wsgi")
-	cmd := exec.Command(gunicorn, "--preload", "--workers", fmt.Sprint(workers), "--bind", "127.0.0.1:0", "wsgi:application")
+	cmd := exec.Command(program, "-m", "gunicorn", "--preload", "--no-control-socket", "--workers", fmt.Sprint(workers),
+		"--bind", "127.0.0.1:0", "wsgi:application")
 	cmd.Dir, cmd.Env = script.Dir, script.Env
 	server := proctest.Start(t, cmd, proctest.MergeStderr())
 	defer server.Wait()

@@ -70,14 +70,9 @@ func TestRulesWithoutQuorum(t *testing.T) {
 // Locks are released after anyio has canceled their users, as Starlette does when a browser disconnects.
 func TestAnyio(t *testing.T) {
 	t.Parallel()
-	s, venv := newStore(t, 1, ""), t.TempDir()
-	proctest.MustRun(t, exec.Command(tier.Tool(t, python.program), "-m", "venv", venv))
-	pip := exec.Command(filepath.Join(venv, "bin", "pip"), "install", "--quiet", "--no-compile", "--disable-pip-version-check",
-		"--requirement", filepath.Join("testdata", "anyio", "requirements.txt"))
-	if output, err := proctest.Run(t, pip); err != nil {
-		tier.Unavailable(t, "cannot install Starlette: %v\n%s", err, output)
-	}
-	cmd := exec.Command(filepath.Join(venv, "bin", "python"), filepath.Join("testdata", "anyio", "locks.py"))
+	s := newStore(t, 1, "")
+	program := pythonWith(t, "--requirement", filepath.Join("testdata", "anyio", "requirements.txt"))
+	cmd := exec.Command(program, filepath.Join("testdata", "anyio", "locks.py"))
 	cmd.Env = append(cmd.Environ(), "MOSAIK_WEB_URL="+s.nodes[0].url, "MOSAIK_WEB_TOKEN="+token)
 	proctest.MustRun(t, cmd)
 }

@@ -103,7 +103,7 @@ def shutdown():
         worker.terminate()
         time.sleep(0.5)
     equal(worker.wait(TIMEOUT), 0)
-    for result, count in zip(held, runs(held)):
+    for result, count in zip(held, runs(held), strict=True):
         equal(count + sum(result.id in value for value in queued()), 1)
 
 

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 import sys
 import threading
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 import mosaik
 from support import equal
@@ -13,7 +13,7 @@ from support import equal
 net = mosaik.connect_async()
 
 
-async def cancel(task: "asyncio.Task[Any]") -> None:
+async def cancel(task: asyncio.Task[Any]) -> None:
     task.cancel()
     await asyncio.wait([task])
     assert task.cancelled()
@@ -29,10 +29,10 @@ async def requests() -> None:
     await net.create_collection("map", "aio")
     counts = net.map("aio")
     events = counts.follow()
-    equal([(await events.__anext__()).kind for _ in range(2)], ["reset", "ready"])
+    equal([(await anext(events)).kind for _ in range(2)], ["reset", "ready"])
     equal(sorted(await asyncio.gather(*(counts.add("n") for _ in range(20)))), list(range(1, 21)))
-    equal([(await events.__anext__()).new for _ in range(20)], list(range(1, 21)))
-    await cancel(asyncio.ensure_future(events.__anext__()))
+    equal([(await anext(events)).new for _ in range(20)], list(range(1, 21)))
+    await cancel(asyncio.ensure_future(anext(events)))
     await asyncio.gather(*(counts.update("n", lambda n: n + 1) for _ in range(4)))
     equal([item async for item in counts.items()], [("n", 24)])
     equal(threading.active_count(), 1)
@@ -45,7 +45,7 @@ async def cancellation() -> None:
     await queue.push("job")
 
     async def hold() -> None:
-        async with net.lock("aio", lease=3600), await queue.jobs(lease=3600).__anext__():
+        async with net.lock("aio", lease=3600), await anext(queue.jobs(lease=3600)):
             await asyncio.Event().wait()
 
     for step in range(12):

@@ -1,7 +1,5 @@
 """The cases of appends_test.go: appends.py CASE."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -149,7 +147,7 @@ async def own_errors() -> None:
     values = [f"{i:1000}" for i in range(20)] + ["x" * 5_000_000]
     *results, oversized = await asyncio.gather(*map(log.append, values), return_exceptions=True)
     assert isinstance(oversized, mosaik.Error) and oversized.status == 413, oversized
-    accepted = {r.first: value for r, value in zip(results, values) if not isinstance(r, BaseException)}
+    accepted = {r.first: value for r, value in zip(results, values, strict=False) if not isinstance(r, BaseException)}
     assert 8 <= len(accepted) <= 10, len(accepted)
     equal(stored(), accepted)
     equal({(type(r), r.effect) for r in results if isinstance(r, mosaik.Error)}, {(mosaik.LogFullError, "none")})

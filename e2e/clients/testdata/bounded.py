@@ -1,7 +1,7 @@
 """Checks that a bounded queue loses neither a job nor a dead letter. The queue "mails" has room for one job."""
 
 import threading
-from typing import Callable
+from collections.abc import Callable
 
 import mosaik
 

@@ -70,7 +70,7 @@ def balanced() -> None:
         equal(values.get("k"), i)
     for i in range(5):
         queue.push(i)
-    for i, job in zip(range(5), queue.jobs()):
+    for i, job in zip(range(5), queue.jobs(), strict=False):
         with job:
             equal(job.value, i)
     equal(list(queue.items()), [])
@@ -85,7 +85,7 @@ def poison() -> None:
     queue.set_policy(mosaik.JobPolicy(max_attempts=2, backoff=1))
     queue.push("bad", key="bad")
     queue.push("good", key="good")
-    for _, job in zip(range(3), queue.jobs()):
+    for _, job in zip(range(3), queue.jobs(), strict=False):
         with contextlib.suppress(ValueError), job:
             runs.append((job.key, time.monotonic()))
             if job.value == "bad":

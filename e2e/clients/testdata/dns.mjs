@@ -23,11 +23,16 @@ dns.lookup = (host, options, done) => {
 };
 
 new Headers(); // Node.js loads undici on first use.
-const [globals, key] = [/** @type {any} */ (globalThis), Symbol.for("undici.globalDispatcher.1")];
-const Agent = globals[key].constructor;
+const globals = /** @type {any} */ (globalThis);
+const [legacyKey, key] = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
+const [Wrapper, Agent] = [globals[legacyKey].constructor, globals[key].constructor];
+/** Do the same as the function of undici, which Node.js does not export. @param {unknown} dispatcher */
+function setGlobalDispatcher(dispatcher) {
+  [globals[legacyKey], globals[key]] = [new Wrapper(dispatcher), dispatcher];
+}
 if (trust === "none") process.env.NODE_TLS_REJECT_UNAUTHORIZED = "0";
 if (trust === "any-name")
-  globals[key] = new Agent({ connect: { ca: readFileSync(argument), checkServerIdentity() {} } });
+  setGlobalDispatcher(new Agent({ connect: { ca: readFileSync(argument), checkServerIdentity() {} } }));
 
 async function failover() {
   await waitUntil(() => server.resolved.size === 2);
@@ -69,7 +74,7 @@ async function dispatchers() {
     interceptor: new Proxy(new Agent(), { get: (agent, key) => (key === "dispatch" ? intercepted : agent[key]) }),
   })) {
     hosts.clear();
-    globals[key] = dispatcher;
+    setGlobalDispatcher(dispatcher);
     await m.get("k");
     equal([kind, ...hosts], [kind, hostname]);
   }

@@ -3,7 +3,7 @@
 import sys
 import threading
 import time
-from typing import Callable
+from collections.abc import Callable
 
 import mosaik
 from support import equal, wait_until

@@ -9,8 +9,9 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from typing import Any, Callable
+from typing import Any
 from unittest import mock
 
 import mosaik
@@ -22,7 +23,7 @@ net, url = mosaik.connect(), os.environ["MOSAIK_WEB_URL"]
 def rejected(do: Callable[..., object], *args: Any, **options: Any) -> None:
     try:
         do(*args, **options)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return
     except mosaik.Error as e:
         equal((e.code, e.effect), ("invalid_argument", "none"))

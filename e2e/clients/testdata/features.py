@@ -207,7 +207,7 @@ def log() -> None:
 
     with events.cursor("billing") as cursor:
         fails("aborted", "none", "", events.cursor("billing", wait=0).__enter__)
-        cursor.commit([item for _, item in zip(range(3), cursor.tail())][1])
+        cursor.commit([item for _, item in zip(range(3), cursor.tail(), strict=False)][1])
 
     def read_until_fenced() -> None:
         with events.cursor("billing", wait=0) as cursor:
@@ -264,7 +264,7 @@ def listings() -> None:
         queue.push(i, key=str(i))
         values.append(i)
     jobs, seen = queue.items(), []
-    for job, value in zip(jobs, values.items()):
+    for job, value in zip(jobs, values.items(), strict=True):
         seen.append((job["value"], value))
         if len(seen) <= 10:
             queue.delete(job["key"])

@@ -14,12 +14,16 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Any
 
 import mosaik
 from support import equal, wait_until
+
+if TYPE_CHECKING:
+    from decimal import Decimal
 
 net = mosaik.connect()
 internals: Any = mosaik  # The single file also has the private names.
@@ -50,6 +54,10 @@ def generator(job: object) -> Any:
     yield job
 
 
+def needs_amount(job: object, amount: Decimal) -> None:
+    """Its annotation cannot be evaluated when the program runs."""
+
+
 class Sender:
     async def __call__(self, job: Any) -> object:
         return job.key
@@ -61,6 +69,7 @@ def rejected() -> None:
     raises(TypeError, "generator", net.serve, "f", generator)
     raises(TypeError, "connect_async", queue.run_pool, Sender())
     raises(TypeError, "one argument", queue.run_pool, Sender)
+    raises(TypeError, "one argument", queue.run_pool, needs_amount)
     raises(TypeError, "must be a function", queue.run_pool, "tasks:send")
     raises(TypeError, "concurrency", queue.run_pool, id, concurrency=8)
     raises(ValueError, "requires processes", queue.run_pool, id, on_child_exit=print)

@@ -1,7 +1,5 @@
 """Runs the plan of one seed of TestModel. The name of a step's function is its kind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

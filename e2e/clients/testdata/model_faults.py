@@ -1,13 +1,11 @@
 """The floods and the outages of the model."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math
 import threading
-from collections.abc import Awaitable, Coroutine
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
 
 import mosaik
 from model_steps import Lock, is_unclaimed

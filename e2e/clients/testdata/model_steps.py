@@ -1,12 +1,10 @@
 """The steps of the model that run while the servers respond."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 import mosaik
 from model_support import (

@@ -4,8 +4,6 @@ A step runs in the event loop, observes the cluster with the asyncio client, and
 code. It is written as a coroutine for both clients, and never suspends with the blocking one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -18,13 +16,12 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from types import FrameType
-from typing import Any, Callable, TypeVar
+from typing import Any
 
 import mosaik
 
-T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, Any]]
 
 PLAN = json.loads(sys.argv[1])
@@ -105,7 +102,7 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.01)
 
 
-async def within(limit: float, rule: str, what: str, work: Awaitable[T]) -> T:
+async def within[T](limit: float, rule: str, what: str, work: Awaitable[T]) -> T:
     """Return the result of work, and report a violation if it takes too long."""
     future, deadline = asyncio.ensure_future(work), driver.now + limit + TICK
     while not (await asyncio.wait([future], timeout=TICK))[0]:
@@ -113,7 +110,7 @@ async def within(limit: float, rule: str, what: str, work: Awaitable[T]) -> T:
     return future.result()
 
 
-async def promptly(what: str, work: Awaitable[T]) -> T:
+async def promptly[T](what: str, work: Awaitable[T]) -> T:
     return await within(CALL_TIME, "rule 2", what, work)
 
 
@@ -221,7 +218,7 @@ class Actor:
         return Actor(work, step.cancel)
 
     async def _run(self) -> Any:
-        if sys.version_info >= (3, 11) and self._how == "timeout":
+        if self._how == "timeout":
             async with asyncio.timeout(None) as timeout:
                 self._cancel = lambda: timeout.reschedule(0)
                 return await self._work()

@@ -99,7 +99,7 @@ def run_until_empty(queue: mosaik.Queue, **options: Any) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def worker(*arguments: str, **env: str) -> Iterator["subprocess.Popen[bytes]"]:
+def worker(*arguments: str, **env: str) -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen([sys.executable, "-m", "mosaik", "worker", *arguments], env={**os.environ, **env}) as process:
         try:
             yield process

@@ -5,7 +5,7 @@ import os
 import sys
 import threading
 import traceback
-from typing import Callable
+from collections.abc import Callable
 
 import mosaik
 from support import equal, wait_until

@@ -1,7 +1,5 @@
 """The cases of rules_linux_test.go: rules.py CASE. Leases last an hour, so a lock that was not released stays held."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -397,7 +395,7 @@ async def repeated_cancellation() -> None:
     await queue.push("job")
 
     async def hold() -> None:
-        async with key_lock("k"), await queue.jobs(lease=HOUR).__anext__():
+        async with key_lock("k"), await anext(queue.jobs(lease=HOUR)):
             await cursor.run(lambda _: None)
 
     for step in range(14):

@@ -1,7 +1,7 @@
 """Assertions for the test scripts."""
 
 import time
-from typing import Callable
+from collections.abc import Callable
 
 import mosaik
 

@@ -1,7 +1,5 @@
 """Bursts of calls, outages and interruptions, as in a web server. The argument names the case."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -89,7 +87,7 @@ async def queue() -> None:
         blocking = mosaik.connect(silent, timeout=0.2).map("a")
         assert "no response" in str(fails("unavailable", "none", "", lambda: blocking.get("k")))
         before = len(connects)
-        calls.append(asyncio.ensure_future(patient.map("a").follow().__anext__()))
+        calls.append(asyncio.ensure_future(anext(patient.map("a").follow())))
         await until_connected(before + 1)
 
         for task in calls:
@@ -215,19 +213,19 @@ async def availability() -> None:
     proxy = await asyncio.start_server(forward, "127.0.0.1", 0)
     texts = mosaik.connect_async(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}").map("texts")
     changes, contents = texts.follow(changes=True, availability=True), texts.follow_key("none", availability=True)
-    default = asyncio.ensure_future(texts.follow(changes=True).__anext__())
-    equal([(await events.__anext__()).kind for events in (changes, contents)], ["offline", "offline"])
+    default = asyncio.ensure_future(anext(texts.follow(changes=True)))
+    equal([(await anext(events)).kind for events in (changes, contents)], ["offline", "offline"])
     up = True
-    equal([(await contents.__anext__()).kind for _ in range(3)], ["reset", "ready", "online"])
-    equal([(await changes.__anext__()).kind for _ in range(2)], ["ready", "online"])
+    equal([(await anext(contents)).kind for _ in range(3)], ["reset", "ready", "online"])
+    equal([(await anext(changes)).kind for _ in range(2)], ["ready", "online"])
     equal((await default).kind, "ready")
     up = False
     for writer in writers:
         writer.close()
-    equal((await changes.__anext__()).kind, "offline")
+    equal((await anext(changes)).kind, "offline")
     await mosaik.connect_async().map("texts").put("missed", "x")
     up = True
-    equal([(await changes.__anext__()).kind for _ in range(2)], ["put", "online"])
+    equal([(await anext(changes)).kind for _ in range(2)], ["put", "online"])
 
 
 def foreign_exception() -> None:

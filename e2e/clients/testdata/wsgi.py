@@ -1,6 +1,7 @@
 """A WSGI application that uses the client while it is loaded, and responds to /USER with that user's data."""
 
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 import mosaik
 

@@ -79,7 +79,7 @@ def main() -> None:
     sessions = start_nodes(args.addresses, args.watch_bans)
     nodes = [
         state(session)[b"node-id"][0][:20] + socket.inet_aton(address) + PORT.to_bytes(2, "big")
-        for session, address in zip(sessions, args.addresses)
+        for session, address in zip(sessions, args.addresses, strict=True)
     ]
     print(f"ready: libtorrent {lt.__version__}", file=sys.stderr, flush=True)
     while True:

@@ -177,7 +177,7 @@ export class Attempts {
     const { signal, linger = 0, key, affinity, shutdown, admission, isProbe, wait = 0 } = this.#request;
     this.#client = await this.#cluster.client();
     if (this.#pinned || this.#delivery === "replicated")
-      await this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
+      this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
     const wake = () => this.#wake();
     const forget = onAbort(signal, wake);
     shutdown?.listeners.add(wake);

@@ -104,7 +104,7 @@ export class JobBatcher {
 
   /** @param {Sender} sender */
   async #sendAll(sender) {
-    sender.worker ||= await randomKey();
+    sender.worker ||= randomKey();
     const { setImmediate = setTimeout } = /** @type {any} */ (globalThis);
     for (;;) {
       await new Promise((resolve) => setImmediate(resolve)); // Workers with short jobs return in the meantime.

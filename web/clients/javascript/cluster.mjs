@@ -4,7 +4,7 @@ import { Token } from "./credentials.mjs";
 import { invalid, rejectUnknownOptions } from "./errors.mjs";
 import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
-import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
+import { builtin, defaultClient, environment, privateCAClient } from "./platform.mjs";
 import { Prefetch } from "./resolver.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
@@ -137,9 +137,9 @@ export class Cluster {
   }
 
   async #loadCA() {
-    const ca = await (await importBuiltin("fs/promises")).readFile(this.#caFile, "utf8");
+    const ca = await builtin("fs/promises").readFile(this.#caFile, "utf8");
     if (this.#ca && ca === this.#ca.text) return this.#ca.client;
-    const client = await privateCAClient(ca);
+    const client = privateCAClient(ca);
     [this.#ca, this.#client] = [{ text: ca, client }, Promise.resolve(client)];
     return client;
   }

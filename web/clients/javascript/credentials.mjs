@@ -1,7 +1,7 @@
 // The token of a client, which can change while the client runs.
 
 import { invalid } from "./errors.mjs";
-import { environment, importBuiltin } from "./platform.mjs";
+import { builtin, environment } from "./platform.mjs";
 
 const maxTokenFileBytes = 1 << 20;
 // The grammar of token files is the same as in the server; see docs/reference/security.md.
@@ -81,7 +81,7 @@ function tokenExpiry(token) {
  * @param {string} path
  */
 async function readToken(path) {
-  const fs = await importBuiltin("fs/promises");
+  const fs = builtin("fs/promises");
   const data = await fs.readFile(path).catch((/** @type {Error} */ e) => {
     throw invalid("tokenFile", `cannot read the token file: ${e.message}`);
   });

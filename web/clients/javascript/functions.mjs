@@ -39,7 +39,7 @@ export async function serveFunction(client, name, run, { workers, gracePeriod, s
   rejectUnknownOptions("serve", unknown);
   checkCallable(run);
   const transport = new PoolTransport(client.cluster);
-  transport.claimHeaders = await workerHeaders();
+  transport.claimHeaders = workerHeaders();
   const path = "functions/" + quoted(name);
   const polls = new PollLimit();
 

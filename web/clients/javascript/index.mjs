@@ -1,5 +1,5 @@
 /**
- * Client for the HTTP API of a mosaik network. It runs in browsers and in Node.js 18 or later, and has no dependencies.
+ * Client for the HTTP API of a mosaik network. It runs in browsers and in Node.js 26 or later, and has no dependencies.
  *
  *     import { connect } from "./mosaik.mjs";
  *

@@ -49,7 +49,7 @@ export async function runJobs(client, path, query, handler, options, reportLoss)
   rejectUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
   transport.existence = reportLoss && new Existence();
-  transport.claimHeaders = await workerHeaders();
+  transport.claimHeaders = workerHeaders();
   const runner =
     typeof handler === "function"
       ? undefined
@@ -235,7 +235,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
     rejectUnknownOptions("doneAndEnqueue", unknown);
-    const body = await completionBody(grant, next, result);
+    const body = completionBody(grant, next, result);
     if (steps.error) throw steps.error;
     settled = true;
     await completeJob(claim, body, grant.trace);

@@ -14,11 +14,11 @@ const maxSlotScopes = 4096;
 /** @type {Map<string, RetrySlot[]>} by scope */
 const freeSlots = new Map();
 
-/** @param {string} scope @returns {Promise<RetrySlot>} */
-async function takeSlot(scope) {
+/** @param {string} scope @returns {RetrySlot} */
+function takeSlot(scope) {
   for (;;) {
     const slot = freeSlots.get(scope)?.pop();
-    if (!slot) return { scope, name: await randomKey(), sequence: 0, age: stopwatch() };
+    if (!slot) return { scope, name: randomKey(), sequence: 0, age: stopwatch() };
     if (slot.age() < slotLifetime) return slot;
   }
 }
@@ -41,11 +41,11 @@ export class WriteKey {
    * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
    * @param {string} scope
    */
-  async assign(scope) {
+  assign(scope) {
     if (this.text) return;
-    this.text = await randomKey();
+    this.text = randomKey();
     if (!this.#mayUseSlot) return;
-    this.#slot = await takeSlot(scope);
+    this.#slot = takeSlot(scope);
     this.#slot.sequence++;
     this.text = `mosaik-slot.${this.#slot.name}.${this.#slot.sequence}.${this.text.slice(0, 16)}`;
     this.inSlot = true;

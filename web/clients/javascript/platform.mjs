@@ -26,15 +26,20 @@ const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading fro
 /** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
 
-/** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
-export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
+/** Return a module of Node.js. Bundlers would try to resolve an import. @param {string} name @returns {any} */
+export const builtin = (name) => /** @type {any} */ (globalThis).process.getBuiltinModule(name);
 
-/** Return the header that names this process as a worker. Browsers send none. @returns {Promise<Record<string, string>>} */
-export async function workerHeaders() {
+/** Return the header that names this process as a worker. Browsers send none. @returns {Record<string, string>} */
+export function workerHeaders() {
   const { process, document } = /** @type {any} */ (globalThis);
   if (document || !process?.versions?.node) return {};
   try {
-    const [host, pid] = [(await importBuiltin("os")).hostname().replace(/[^!-~]/g, "?"), `:${process.pid}`];
+    const [host, pid] = [
+      builtin("os")
+        .hostname()
+        .replace(/[^!-~]/g, "?"),
+      `:${process.pid}`,
+    ];
     return { "Mosaik-Worker": host.slice(0, maxWorkerName - pid.length) + pid };
   } catch {
     return {}; // The runtime does not reveal the host name.
@@ -42,11 +47,10 @@ export async function workerHeaders() {
 }
 
 /** Return a new idempotency key. */
-export async function randomKey() {
-  const source = globalThis.crypto ?? (await importBuiltin("crypto")).webcrypto; // Node.js 18 has no global crypto.
+export function randomKey() {
   // randomUUID is six times as fast in Node.js, but it is missing on pages that were not loaded over TLS.
-  if (source.randomUUID) return source.randomUUID().replaceAll("-", "");
-  return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+  if (crypto.randomUUID) return crypto.randomUUID().replaceAll("-", "");
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
 /**
@@ -82,11 +86,12 @@ async function fetchClient(url, request) {
 
 /**
  * Return the undici dispatcher that fetch would use, or undefined unless fetch is the original function of Node.js.
- * A program can replace the dispatcher, for example to use a proxy.
+ * A program can replace the dispatcher, for example to use a proxy. Version 1 of its interface always uses HTTP/1.1, for
+ * which the limits on connections are made, whereas version 2 negotiates HTTP/2.
  */
 function fetchDispatcher() {
   const key = Symbol.for("undici.globalDispatcher.1");
-  if (!/lazyUndici|internal\/deps\/undici/.test(String(fetch))) return undefined;
+  if (!String(fetch).includes("internal/deps/undici")) return undefined;
   if (!(key in globalThis)) new Headers(); // Node.js loads undici on first use.
   return /** @type {any} */ (globalThis)[key];
 }
@@ -209,10 +214,10 @@ export async function defaultClient(url, request) {
 
 /**
  * Return a client for Node.js that trusts only the certificate authorities in a PEM file, which fetch cannot do.
- * @param {string} ca the contents of the file @returns {Promise<HTTPClient>}
+ * @param {string} ca the contents of the file @returns {HTTPClient}
  */
-export async function privateCAClient(ca) {
-  const https = await importBuiltin("https");
+export function privateCAClient(ca) {
+  const https = builtin("https");
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
   return (url, { body, onHandshake, ...options }) => {

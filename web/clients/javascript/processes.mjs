@@ -8,7 +8,7 @@
 
 import { childProgram, killDescendants } from "./child.mjs";
 import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
-import { importBuiltin } from "./platform.mjs";
+import { builtin } from "./platform.mjs";
 import { onAbort } from "./signals.mjs";
 import { sleep } from "./timing.mjs";
 /** @import { Shutdown } from "./shutdown.mjs" */
@@ -20,7 +20,6 @@ const killTimeout = 1000; // how long to wait for a killed child, which may be s
 /** One child process, which runs one job at a time. */
 class HandlerProcess {
   #child;
-  #fs;
   #uncaught = ""; // describes an uncaught exception during the current request
   #since = [Infinity, Infinity]; // the startOrder of the current request
   /** @type {(message: any) => void} */
@@ -30,12 +29,10 @@ class HandlerProcess {
   exitReason = ""; // such as "exited with code 2"; empty while it runs
   jobs = 0; // that it has started
 
-  /** @param {any} childProcess the module child_process @param {any} fs the module fs */
-  constructor(childProcess, fs) {
-    this.#fs = fs;
+  constructor() {
     const { execPath, execArgv, platform } = /** @type {any} */ (globalThis).process;
     const program = `(() => {${childProgram()}})()`;
-    this.#child = childProcess.spawn(execPath, [...inheritedFlags(execArgv), "-e", program], {
+    this.#child = builtin("child_process").spawn(execPath, [...inheritedFlags(execArgv), "-e", program], {
       stdio: ["ignore", "inherit", "inherit", "ipc", "pipe"],
       serialization: "advanced",
       detached: platform !== "win32", // It gets a process group, which includes the processes that a handler starts.
@@ -67,7 +64,7 @@ class HandlerProcess {
   async ask(request, signal, job) {
     let forget = () => {};
     this.#uncaught = "";
-    this.#since = startOrder(this.#fs);
+    this.#since = startOrder(builtin("fs"));
     const response = await new Promise((resolve) => {
       this.#receive = (message) => {
         if (message.call) this.#relay(job, message);
@@ -116,7 +113,7 @@ class HandlerProcess {
     if (this.exitReason || !this.#child.pid) return;
     const { process } = /** @type {any} */ (globalThis);
     if (process.platform === "linux") this.#child.kill("SIGSTOP"); // It must not react to the end of its descendants.
-    killDescendants(process, this.#fs, this.#child.pid, this.#since);
+    killDescendants(process, builtin("fs"), this.#child.pid, this.#since);
     try {
       process.kill(-this.#child.pid, "SIGKILL");
     } catch {
@@ -203,9 +200,8 @@ export class ProcessRunner {
       if (!child.exitReason) return child;
       console.warn(`an idle child process ${child.exitReason}`);
     }
-    const [childProcess, fs, url] = await Promise.all(["child_process", "fs", "url"].map(importBuiltin));
-    const module = /^(file|data):/.test(this.#module) ? this.#module : url.pathToFileURL(this.#module).href;
-    const child = new HandlerProcess(childProcess, fs);
+    const module = /^(file|data):/.test(this.#module) ? this.#module : builtin("url").pathToFileURL(this.#module).href;
+    const child = new HandlerProcess();
     const giveUp = new AbortController();
     const timer = setTimeout(() => giveUp.abort(new Error(`it took more than ${startTimeout} ms`)), startTimeout);
     const forget = onAbort(draining, () => giveUp.abort(draining.reason));

@@ -1,6 +1,6 @@
 // The last addresses of each HTTPS host, which Node.js uses while the name server is down. Browsers hide name resolution.
 
-import { environment, importBuiltin } from "./platform.mjs";
+import { builtin, environment } from "./platform.mjs";
 /** @import { HTTPClient, HTTPRequest } from "./platform.mjs" */
 
 const slowLookup = 200; // after which requests use the last addresses; less than the hedge delay
@@ -43,9 +43,8 @@ class Resolver {
     this.#finishedOrSlow = new Promise((resolve) => (finish = resolve));
     const timer = setTimeout(finish, slowLookup);
     try {
-      const [dns, util] = await Promise.all([importBuiltin("dns"), importBuiltin("util")]);
       /** @type {{address: string}[]} */
-      const found = await util.promisify((dns.default ?? dns).lookup)(this.#host, { all: true });
+      const found = await builtin("util").promisify(builtin("dns").lookup)(this.#host, { all: true });
       [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
     } catch {
       this.#failed = true;

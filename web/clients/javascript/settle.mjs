@@ -25,8 +25,8 @@ export const delayParameter = (delay) => (delay < 0 ? 0 : delay);
  * Return the body for completeJob. Throw if JSON cannot represent it.
  * @param {any} grant @param {JobSpec[]} next @param {any} result
  */
-export async function completionBody(grant, next, result) {
-  const jobs = await Promise.all(next.map(async (job) => jobBody({ ...job, key: job.key ?? (await randomKey()) })));
+export function completionBody(grant, next, result) {
+  const jobs = next.map((job) => jobBody({ ...job, key: job.key ?? randomKey() }));
   const body = { next: jobs, result: grant.keeps_result ? result : undefined };
   encoded(body);
   return body;

@@ -5,7 +5,7 @@ import (
 	"regexp"
 )
 
-// commonJSEdits replace the syntax that only an ES module may have. Jest also rejects a dynamic import by default.
+// commonJSEdits replace the syntax that only an ES module may have.
 var commonJSEdits = []struct {
 	pattern     *regexp.Regexp
 	replacement string
@@ -13,10 +13,10 @@ var commonJSEdits = []struct {
 	{regexp.MustCompile(`\A//.*\n`), "$0\"use strict\";\n"},
 	{regexp.MustCompile(`(?m)^export \{`), "module.exports = {"},
 	{regexp.MustCompile(`import\.meta\.url`), `""`},
-	{regexp.MustCompile(`\(name\) => import\(.*"node:" \+ name\)`), `async (name) => require("node:" + name)`},
 }
 
-// commonJS describes the JavaScript client as a CommonJS module.
+// commonJS describes the JavaScript client as a CommonJS module. Node.js can require an ES module, but Jest with its
+// default settings cannot.
 func commonJS() language {
 	l := javascript
 	l.output = "mosaik.cjs"

@@ -24,7 +24,7 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 	_, err := languages[0].bundle(fstest.MapFS{
 		"python/mosaik/__init__.py": {Data: []byte("from ._a import f\nfrom ._b import g\n")},
 		"python/mosaik/_a.py":       {Data: []byte("_LIMIT = 1\n")},
-		"python/mosaik/_b.py":       {Data: []byte("def _LIMIT() -> None: ...\n")},
+		"python/mosaik/_b.py":       {Data: []byte("def _LIMIT[T](x: T) -> T: ...\n")},
 	})
 	if err == nil || !strings.Contains(err.Error(), "both declare _LIMIT") {
 		t.Errorf("got %v, want an error about _LIMIT", err)

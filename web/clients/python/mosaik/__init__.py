@@ -1,4 +1,4 @@
-"""Client for the HTTP API of a mosaik network. Requires Python 3.9 and only the standard library.
+"""Client for the HTTP API of a mosaik network. Requires Python 3.15 and only the standard library.
 
     import mosaik
 

@@ -1,7 +1,5 @@
 """Which limits a request counts against. docs/decisions/0055-limits-of-http-clients.md adds up their connections."""
 
-from __future__ import annotations
-
 import enum
 import time
 

@@ -5,8 +5,6 @@ or threads that are ready join it. It then starts a task or a thread that sends 
 batch to fill, and the cancellation of a caller does not affect the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -8,8 +8,6 @@ A large request is also silent while it crosses a slow link, and the buffers of 
 So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import enum
@@ -17,8 +15,8 @@ import math
 import random
 import ssl
 import time
-from collections.abc import Sequence
-from typing import Any, Callable
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from ._admission import Admission, Lane
 from ._cluster import Cluster

@@ -1,15 +1,13 @@
 """Completes and claims the jobs of several workers in one request, while a queue or a worker group has a backlog."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import json
 import math
 import time
 import uuid
-from collections.abc import Awaitable, Mapping
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
 
 from ._attempts import Affinity, Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob, JobClaimer
@@ -211,11 +209,11 @@ class JobBatcher:
         if count:
             self.backlog = response.value["ready"]
             waiters[0].loss = response.value.get("trimmed")
-        for waiter, grant in zip(waiters, response.value["jobs"]):
+        for waiter, grant in zip(waiters, response.value["jobs"], strict=False):
             waiter.claimed = grant, age
         # After a repetition, a job that is not held has most likely been completed by the first attempt.
         settled = ("completed", "lost") if repeated or response.repeated else ("completed",)
-        return [f for f, outcome in zip(finished, response.value["done"]) if outcome not in settled]
+        return [f for f, outcome in zip(finished, response.value["done"], strict=False) if outcome not in settled]
 
 
 def _completion(job: AsyncJob, value: object) -> dict[str, object]:

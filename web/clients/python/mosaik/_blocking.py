@@ -1,12 +1,10 @@
 """The entry point of the blocking interface."""
 
-from __future__ import annotations
-
 import builtins
 import os
 import ssl
-from collections.abc import Iterable, Iterator
-from typing import Any, Callable
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Queue

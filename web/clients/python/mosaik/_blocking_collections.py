@@ -1,26 +1,22 @@
 """The blocking interface of maps, sets, lists, cells and streams."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Callable, Generic, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
 
 from ._blocking_leases import EntryLease
 from ._collections import AsyncCell, AsyncCollection, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._events import Event
 from ._runtime import iterate_blocking, run_blocking
 
-_C = TypeVar("_C", bound=AsyncCollection)
 
-
-class Collection(Generic[_C]):
+class Collection[C: AsyncCollection]:
     """The methods that all collections have.
 
     Reads are linearizable: they reflect every write that finished before they started, and they fail without a quorum.
     With strong=False, a read needs no quorum and may return stale data. Each page of a listing is a separate read.
     """
 
-    def __init__(self, core: _C) -> None:
+    def __init__(self, core: C) -> None:
         self._core, self.name = core, core.name
 
     def clear(self) -> Outcome:

@@ -1,11 +1,9 @@
 """The blocking interface of queues and jobs."""
 
-from __future__ import annotations
-
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any, Callable, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from ._blocking_collections import Collection
 from ._callables import check_callable
@@ -24,9 +22,6 @@ class Target(Protocol):
     """A collection or a log."""
 
     _core: Any
-
-
-_Target = TypeVar("_Target", bound=Target)
 
 
 class Job:
@@ -53,7 +48,7 @@ class Job:
         self.lost: threading.Event = core.lost._flag
         self.canceled: threading.Event = core.canceled._flag
 
-    def step(self, target: _Target, name: str) -> _Target:
+    def step[T: Target](self, target: T, name: str) -> T:
         """Return a collection or a log for one write. It happens once, and every retry gets its first outcome.
 
             number = job.step(counters, "number").add("invoice")
@@ -61,7 +56,7 @@ class Job:
         The name has 1 to 256 bytes; in a loop, include a stable id. Any thread can write while the handler or the
         "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
         """
-        return cast(_Target, self._core.step(cast(Any, target), name))
+        return cast(T, self._core.step(cast(Any, target), name))
 
     def id(self) -> str:
         """Request an ID that is the same in all attempts and differs for every other job, even one with the same key.

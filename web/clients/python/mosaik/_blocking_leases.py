@@ -1,7 +1,5 @@
 """The blocking interface of locks and ephemeral entries."""
 
-from __future__ import annotations
-
 import threading
 from types import TracebackType
 from typing import Any, cast

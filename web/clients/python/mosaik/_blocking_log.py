@@ -1,11 +1,9 @@
 """The blocking interface of the durable log."""
 
-from __future__ import annotations
-
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any, Callable
+from typing import Any
 
 from ._blocking_jobs import JobSource
 from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Position, Span

@@ -1,14 +1,13 @@
 """Checks and calls the functions that a program passes to a pool."""
 
-from __future__ import annotations
-
+import annotationlib
 import asyncio
 import functools
 import inspect
 import signal
 import threading
-from collections.abc import Awaitable
-from typing import Any, Callable, NoReturn
+from collections.abc import Awaitable, Callable
+from typing import Any, NoReturn
 
 from ._runtime import Flag, Runtime, process_id
 
@@ -33,8 +32,9 @@ def check_callable(name: str, function: object, arguments: int = 1, allow_async:
     if is_async(function) and not allow_async:
         raise TypeError(f"{name} is a coroutine function: use mosaik.connect_async")
     try:
-        signature = inspect.signature(function, follow_wrapped=False)  # A decorator may supply arguments.
-    except (TypeError, ValueError):  # Some built-in functions have no signature.
+        # A decorator may supply arguments, and an annotation may use a name that only a type checker imports.
+        signature = inspect.signature(function, follow_wrapped=False, annotation_format=annotationlib.Format.STRING)
+    except TypeError, ValueError:  # Some built-in functions have no signature.
         return
     try:
         signature.bind(*[None] * arguments)

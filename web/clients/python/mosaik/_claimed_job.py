@@ -1,7 +1,5 @@
 """A claimed job, and the requests that claim one. Queues, worker groups and their pools build on this module."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses
@@ -9,7 +7,7 @@ import time
 import uuid
 from collections.abc import Mapping
 from types import TracebackType
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ._attempts import Delivery, Request
 from ._downloads import JobDownload
@@ -40,9 +38,6 @@ class AsyncTarget(Protocol):
     _transport: Transport
 
 
-_AsyncTarget = TypeVar("_AsyncTarget", bound=AsyncTarget)
-
-
 def _rejects_result(error: Error) -> bool:
     """Return whether the error of a completion without next jobs means that its result cannot be stored."""
     return error.status == 413 or error.code == "invalid_argument"
@@ -65,7 +60,7 @@ class AsyncJob:
         self.lost = self.canceled = AsyncFlag(claim.lost)
         self._steps = StepUses()
 
-    def step(self, target: _AsyncTarget, name: str) -> _AsyncTarget:
+    def step[T: AsyncTarget](self, target: T, name: str) -> T:
         query = {"claim": self._claim.path, "step": name, **self._item_query()}
         return self._steps.bind(target, query)
 

@@ -1,7 +1,5 @@
 """The servers of a client, and what the client has learned about them."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

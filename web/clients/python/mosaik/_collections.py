@@ -1,17 +1,16 @@
 """Maps, sets, lists, cells and streams. The blocking classes wrap these and document their methods."""
 
-from __future__ import annotations
-
+import contextlib
 import dataclasses
 import time
-from collections.abc import AsyncGenerator, Iterable, Mapping
-from typing import Any, Callable
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from typing import Any
 
 from ._admission import Lane
 from ._attempts import Delivery, Request
 from ._encoding import consistency, duration_string, encoded, key_string, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
-from ._events import Event, closing, subscribe
+from ._events import Event, subscribe
 from ._locks import AsyncEntryLease
 from ._transport import Transport
 
@@ -53,7 +52,7 @@ class AsyncCollection:
         result = await self._transport.ask(Request(method, self._path + path, parameters(**query), body, headers or {}))
         return Outcome(result["value"], result["ok"], result["version"], result.get("duplicate", False))
 
-    async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any, None]:
+    async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any]:
         while True:
             page = await self._transport.ask(
                 Request("GET", self._path, parameters(strong=consistency(strong), **query))
@@ -67,7 +66,7 @@ class AsyncCollection:
     async def clear(self) -> Outcome:
         return await self._write("POST", "/clear")
 
-    def follow(self, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event, None]:
+    def follow(self, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event]:
         return subscribe(self._transport, [self._path], changes, availability)
 
 
@@ -193,16 +192,14 @@ class AsyncMap(AsyncCollection):
     async def delete_prefix(self, prefix: str) -> Outcome:
         return await self._write("POST", "/delete-prefix", prefix=prefix)
 
-    async def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[tuple[Any, Any], None]:
+    async def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[tuple[Any, Any]]:
         async for entry in self._pages("entries", strong, prefix=prefix):
             yield entry["key"], entry["value"]
 
-    def follow_key(self, key: Any, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event, None]:
+    def follow_key(self, key: Any, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event]:
         return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes, availability)
 
-    def follow_prefix(
-        self, prefix: str, changes: bool = False, *, availability: bool = False
-    ) -> AsyncGenerator[Event, None]:
+    def follow_prefix(self, prefix: str, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event]:
         if not isinstance(prefix, str):
             raise Error("invalid_argument", f"prefix must be a string, not {type(prefix).__name__}", field="prefix")
         return subscribe(self._transport, [self._path + "/prefix/" + quoted(prefix)], changes, availability)
@@ -220,7 +217,7 @@ class AsyncSet(AsyncCollection):
     async def remove(self, element: Any) -> bool:
         return (await self._write("DELETE", key=key_string(element))).ok
 
-    def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[Any, None]:
+    def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[Any]:
         return self._pages("elements", strong, prefix=prefix)
 
 
@@ -245,7 +242,7 @@ class AsyncList(AsyncCollection):
     async def pop(self, last: bool = False) -> Outcome:
         return await self._write("POST", "/pop", last=last)
 
-    def items(self, strong: bool = True) -> AsyncGenerator[Any, None]:
+    def items(self, strong: bool = True) -> AsyncGenerator[Any]:
         return self._pages("elements", strong)
 
 
@@ -277,11 +274,11 @@ class AsyncStream:
         )
         await self._transport.ask(request)
 
-    def follow(self) -> AsyncGenerator[Event, None]:
+    def follow(self) -> AsyncGenerator[Event]:
         return subscribe(self._transport, [self._path], False)
 
-    async def items(self) -> AsyncGenerator[Any, None]:
-        async with closing(self.follow()) as events:
+    async def items(self) -> AsyncGenerator[Any]:
+        async with contextlib.aclosing(self.follow()) as events:
             async for event in events:
                 if event.kind == "item":
                     yield event.value

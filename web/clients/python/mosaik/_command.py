@@ -1,7 +1,5 @@
 """The command "python -m mosaik"."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import atexit
@@ -96,10 +94,10 @@ class _Once(argparse.Action):
 
 def _usable_cpus(root: pathlib.Path = pathlib.Path("/")) -> int:
     """Return the number of CPUs that the affinity mask and the quotas of this process's cgroups allow."""
-    count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    count = os.process_cpu_count() or 1
     try:
         groups = re.findall(r"(?m)^\d+:(|[^:]*\bcpu\b[^:]*):/(.*)", (root / "proc/self/cgroup").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return count
     for controllers, path in groups:
         files = ("cpu.cfs_quota_us", "cpu.cfs_period_us") if controllers else ("cpu.max",)  # cgroup v1 or v2

@@ -1,7 +1,5 @@
 """The settings of collections and the retry policy of queues."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Any

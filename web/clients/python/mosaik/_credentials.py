@@ -1,7 +1,5 @@
 """The token and the certificate authorities of a client, which can change while it runs."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import json
@@ -11,14 +9,13 @@ import pathlib
 import re
 import ssl
 import time
-from collections.abc import Awaitable
-from typing import Callable, Union
+from collections.abc import Awaitable, Callable
 
 from ._errors import logger
 from ._openssl import openssl_lock
 from ._runtime import cancelable
 
-TokenFunction = Callable[[], Union[str, Awaitable[str]]]
+TokenFunction = Callable[[], str | Awaitable[str]]
 
 _MAX_TOKEN_FILE_BYTES = 1 << 20
 # The grammar of token files is the same as in the server; see docs/reference/security.md.
@@ -95,7 +92,7 @@ def _expiry(token: str) -> float:
     """Return the Unix time at which a JSON Web Token expires, or infinity for any other token."""
     try:
         return float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"])
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return math.inf
 
 

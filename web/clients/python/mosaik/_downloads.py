@@ -1,12 +1,10 @@
 """Renews the leases of jobs while the response that has claimed them is still arriving."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
 import time
-from typing import Callable
+from collections.abc import Callable
 
 from ._admission import Lane
 from ._attempts import Delivery, Request

@@ -1,7 +1,5 @@
 """The encoding of names, keys, values and durations in requests and responses."""
 
-from __future__ import annotations
-
 import functools
 import json
 import math

@@ -1,8 +1,5 @@
 """The exceptions of the client. All of them can be pickled, so they pass through multiprocessing."""
 
-from __future__ import annotations
-
-import asyncio
 import logging
 import traceback
 from typing import Any
@@ -122,8 +119,7 @@ def is_interruption(error: BaseException | None) -> bool:
     """Report whether an exception is a cancellation or a timeout, which a cleanup must not delay for long."""
     if isinstance(error, Error):
         return is_temporary(error) or error.code == "deadline_exceeded"
-    is_timeout = isinstance(error, (TimeoutError, asyncio.TimeoutError))
-    return is_timeout or not (error is None or isinstance(error, Exception))
+    return isinstance(error, TimeoutError) or not (error is None or isinstance(error, Exception))
 
 
 def is_full(error: Error) -> bool:

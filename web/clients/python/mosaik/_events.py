@@ -1,13 +1,11 @@
 """Event streams: subscriptions that resume at any server, and the responses of streaming functions."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
 import math
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import Any
 
 from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Response, StoppedError
@@ -15,7 +13,7 @@ from ._encoding import encoded, parameters, quoted
 from ._errors import Error, is_temporary, response_error
 from ._http import Exchange
 from ._latest import UnreadEvents
-from ._runtime import POLL_INTERVAL, Flag, Runtime, T, process_id
+from ._runtime import POLL_INTERVAL, Flag, Runtime, process_id
 from ._transport import Transport
 
 _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
@@ -121,7 +119,7 @@ class _EventReader:
         raise StoppedError
 
 
-async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGenerator[dict[str, Any], None]:
+async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGenerator[dict[str, Any]]:
     """Yield first and the remaining events. Read ahead, so that items are replaced instead of aging in the socket.
 
     Reading ahead takes at most half of the time, so that a fast stream cannot starve the caller.
@@ -151,15 +149,6 @@ async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGe
         raise
 
 
-@contextlib.asynccontextmanager
-async def closing(items: AsyncGenerator[T, None]) -> AsyncIterator[AsyncGenerator[T, None]]:
-    """Close a generator at the end of the block, like contextlib.aclosing of Python 3.10."""
-    try:
-        yield items
-    finally:
-        await items.aclose()
-
-
 async def _reconnect(transport: Transport, request: Request, previous: Exchange) -> Response:
     """Send a request to the server process of a previous response, or to another one if that is unavailable."""
     cluster, process = transport.cluster, previous.headers.get("mosaik-server")
@@ -183,7 +172,7 @@ async def resumable_events(
     query: dict[str, Any],
     stop: Flag | None = None,
     outages: _Availability | None = None,
-) -> AsyncGenerator[dict[str, Any], None]:
+) -> AsyncGenerator[dict[str, Any]]:
     """Yield the data of a stream's events, and resume at the next server whenever the connection is lost.
 
     A connection to a server that has confirmed its quorum starts with an event of the kind "connected". With outages,
@@ -222,7 +211,7 @@ async def resumable_events(
                 if not data:
                     continue
                 if has_streams and "slot" in data:
-                    async with closing(_latest_events(reader, data)) as events:
+                    async with contextlib.aclosing(_latest_events(reader, data)) as events:
                         async for event in events:
                             yield event
                 else:
@@ -309,17 +298,17 @@ class _Availability:
 
 async def subscribe(
     transport: Transport, of: Sequence[str], changes: bool, availability: bool = False
-) -> AsyncGenerator[Event, None]:
+) -> AsyncGenerator[Event]:
     """Yield the events of the paths. See Network.follow."""
     tracker, query = _Availability(of, changes, availability), {**parameters(changes=changes), "of": of}
     outages = tracker if tracker.collections else None
-    async with closing(resumable_events(transport, "follow", query, outages=outages)) as events:
+    async with contextlib.aclosing(resumable_events(transport, "follow", query, outages=outages)) as events:
         async for data in events:
             for event in tracker.events(data):
                 yield event
 
 
-async def stream_call(transport: Transport, function: str, argument: Any) -> AsyncGenerator[Any, None]:
+async def stream_call(transport: Transport, function: str, argument: Any) -> AsyncGenerator[Any]:
     """Call a streaming function once, and yield its items."""
     transport.cluster.token.renew_early()  # The call cannot resume after its token has expired.
     request = Request(

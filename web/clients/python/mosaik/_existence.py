@@ -1,7 +1,5 @@
 """Keeps a running consumer of a log from creating its cursor or worker group again after a deletion."""
 
-from __future__ import annotations
-
 import math
 import time
 

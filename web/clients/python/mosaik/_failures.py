@@ -1,7 +1,5 @@
 """What a queue records about an attempt: its worker, and the traceback of its failure."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

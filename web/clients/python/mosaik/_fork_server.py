@@ -8,8 +8,6 @@ kills the child. On Linux, it adopts the child's orphans, and kills those of an 
 kills the child's process group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os
@@ -19,7 +17,8 @@ import socket
 import sys
 import time
 import traceback
-from typing import Callable, NoReturn
+from collections.abc import Callable
+from typing import NoReturn
 
 from ._orphans import ORPHAN_TIMEOUT, JobStart, kill_orphans
 from ._runtime import select_sockets

@@ -1,10 +1,9 @@
 """Serves a function to callers in any language."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from ._attempts import Backoff, Delivery, Request
 from ._callables import call_guarded, check_callable

@@ -1,8 +1,6 @@
 """Calls the handler of a job and reports its outcome, in a pool or in one of its child processes."""
 
-from __future__ import annotations
-
-from typing import Callable
+from collections.abc import Callable
 
 from ._callables import call_guarded
 from ._claimed_job import AsyncJob

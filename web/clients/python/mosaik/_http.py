@@ -4,8 +4,6 @@ The standard library's client blocks on one connection. This one lets a request 
 thread or in an event loop.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import functools
@@ -32,7 +30,7 @@ _MAX_IDLE_POOLS = 100  # servers of all clients that keep idle connections while
 _MAX_CACHED_HEADS, _MAX_CACHED_LINES = 16, 64
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
-Steps = Generator[int, None, None]  # yields the selectors event that it waits for
+Steps = Generator[int]  # yields the selectors event that it waits for
 
 
 class Server:
@@ -254,7 +252,7 @@ class Exchange:
         while offset < len(request):
             try:
                 offset += self._connection().send(request[offset : offset + (1 << 16)])
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantWriteError:
                 yield selectors.EVENT_WRITE
             except ssl.SSLWantReadError:
                 yield selectors.EVENT_READ
@@ -268,7 +266,7 @@ class Exchange:
         while True:
             try:
                 data = self._connection().recv(1 << 16)  # larger than a TLS record, so no decrypted data is left over
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 yield selectors.EVENT_READ
             except ssl.SSLWantWriteError:
                 yield selectors.EVENT_WRITE

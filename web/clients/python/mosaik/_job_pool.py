@@ -1,7 +1,5 @@
 """The worker pool of a queue or of a worker group."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses
@@ -12,7 +10,7 @@ import sys
 import threading
 import time
 import traceback
-from typing import Callable
+from collections.abc import Callable
 
 from ._batches import JobBatcher
 from ._callables import check_callable
@@ -92,7 +90,6 @@ class JobPool:
                 program = ChildProgram(source, self._handler, options.on_child_start, options.on_child_exit)
                 self._children = ProcessRunner(program, options.max_jobs_per_child, self._shutdown.is_over)
                 cleanup.push_async_callback(self._children.close)
-                await self._children.start()
             self._batcher = JobBatcher(source, options.lease, self._pool.draining)
             cleanup.push_async_callback(self._batcher.close)
             await self._pool.run(options.processes or options.workers, options.grace_period, stop)

@@ -1,7 +1,5 @@
 """The description of a job to enqueue."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Any

@@ -1,11 +1,9 @@
 """Queues and other sources of jobs. The blocking classes wrap these and document their methods."""
 
-from __future__ import annotations
-
 import math
 import time
-from collections.abc import AsyncGenerator, Awaitable, Iterable, Mapping
-from typing import Any, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
+from typing import Any
 
 from ._admission import Lane
 from ._attempts import Request
@@ -41,7 +39,7 @@ class AsyncJobSource(JobClaimer):
     async def take(self, wait: float = 0, lease: float = 30.0) -> AsyncJob | None:
         return await self._take(wait, lease, None)
 
-    async def jobs(self, lease: float = 30.0) -> AsyncGenerator[AsyncJob, None]:
+    async def jobs(self, lease: float = 30.0) -> AsyncGenerator[AsyncJob]:
         source = self._for_run()
         while True:
             if job := await source._take(math.inf, lease, None):
@@ -122,7 +120,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     async def retry(self, key: Any) -> Outcome:
         return await self._write("POST", "/retry", key=key_string(key))
 
-    def items(self, state: str = "", strong: bool = True) -> AsyncGenerator[dict[str, Any], None]:
+    def items(self, state: str = "", strong: bool = True) -> AsyncGenerator[dict[str, Any]]:
         return self._pages("entries", strong, state=state)
 
     async def stats(self) -> dict[str, Any]:

@@ -4,8 +4,6 @@ A slot serves one write at a time and numbers its writes, so the servers keep on
 process share the slots, because a program may connect for each write.
 """
 
-from __future__ import annotations
-
 import os
 
 from ._runtime import Stopwatch, process_id

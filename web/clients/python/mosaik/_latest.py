@@ -1,7 +1,5 @@
 """The unread events of a subscription to a stream with the policy KeepLatest."""
 
-from __future__ import annotations
-
 import collections
 from typing import Any
 

@@ -1,12 +1,10 @@
 """The renewal and the end of leases."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time
-from collections.abc import Awaitable, Mapping
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
 
 from ._admission import Lane
 from ._attempts import Backoff, Delivery, Request, StoppedError
@@ -55,7 +53,7 @@ class Claim:
         try:
             await self.stop_renewing()
             await self.transport.send(request)
-        except (Error, GeneratorExit):
+        except Error, GeneratorExit:
             raise
         except BaseException:
             with contextlib.suppress(Error):  # The first request may have been applied. Otherwise the lease expires.

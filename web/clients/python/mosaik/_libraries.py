@@ -1,9 +1,7 @@
 """Maintains the state of other libraries across forks and jobs. It only uses libraries that the program has loaded."""
 
-from __future__ import annotations
-
 import atexit
-import concurrent.futures.thread
+import concurrent.futures
 import contextlib
 import gc
 import io
@@ -59,8 +57,6 @@ def detach_from_parent() -> None:
 
 
 def _forget_executor_threads() -> None:
-    # In CPython 3.11, a child that was forked in an executor's thread tries to join that thread at its exit.
-    concurrent.futures.thread._threads_queues.clear()  # type: ignore[attr-defined]
     if sync := sys.modules.get("asgiref.sync"):  # sync_to_async would wait forever for a thread of the parent.
         with contextlib.suppress(AttributeError):  # The attributes are not documented.
             sync.SyncToAsync.single_thread_executor = concurrent.futures.ThreadPoolExecutor(1)

@@ -4,8 +4,6 @@ Without them, a burst of calls opens a connection for each call. The resulting b
 every call is also hedged, and the load grows until the calls time out with an unknown effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

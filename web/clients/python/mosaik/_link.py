@@ -1,7 +1,5 @@
 """What a client has measured about the link to its servers."""
 
-from __future__ import annotations
-
 import time
 
 SMALL_BODY = 8192  # bytes that cross any supported link within the hedge delay

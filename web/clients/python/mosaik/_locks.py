@@ -1,22 +1,20 @@
 """Locks and ephemeral entries. A cursor is held in the same way."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import TracebackType
-from typing import Any, Callable, cast
+from typing import Any, cast
 
 from ._attempts import Request
 from ._encoding import encoded
 from ._errors import Error, is_interruption, logger
 from ._existence import Existence
 from ._leases import Claim
-from ._runtime import AsyncFlag, Flag, T, process_id
+from ._runtime import AsyncFlag, Flag, process_id
 from ._transport import Transport
 
 
@@ -28,12 +26,12 @@ class _Computed:
         return self if instance is None else self._compute(instance)
 
 
-def attribute(compute: Callable[[Any], T]) -> T:
+def attribute[T](compute: Callable[[Any], T]) -> T:
     """Define a computed attribute. Unlike a property, it can be assigned, as the tests of a program may do."""
     return cast(T, _Computed(compute))
 
 
-def shallow_copy(original: T) -> T:
+def shallow_copy[T](original: T) -> T:
     """Do the work of copy.copy for a plain object in a fifth of its time."""
     duplicate = object.__new__(type(original))
     vars(duplicate).update(vars(original))

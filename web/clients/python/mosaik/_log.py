@@ -1,16 +1,14 @@
 """The durable log, with its cursors and worker groups. The blocking classes wrap these and document their methods."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses
 import datetime
 import itertools
 import math
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from types import TracebackType
-from typing import Any, Callable, Union
+from typing import Any
 
 from ._admission import Lane
 from ._appends import append_shared
@@ -18,20 +16,20 @@ from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob
 from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, is_missing, logger, response_error
-from ._events import closing, resumable_events
+from ._events import resumable_events
 from ._existence import Existence
 from ._job_spec import trace_headers
 from ._jobs import AsyncJobSource
 from ._leases import Claim
 from ._locks import AsyncLease, Holding
 from ._pool import StopEvent
-from ._runtime import AsyncFlag, Flag, T
+from ._runtime import AsyncFlag, Flag
 from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage
 from ._steps import StepUses
 from ._transport import Transport
 
-Position = Union[int, str, datetime.datetime]
+Position = int | str | datetime.datetime
 
 # A cursor that has caught up waits this many seconds on its connection, and then with a tail, whose heartbeats reveal a
 # frozen server.
@@ -71,7 +69,7 @@ class Batch(list[LogItem]):
     _steps: StepUses
     _query: dict[str, str]
 
-    def step(self, target: T, name: str) -> T:
+    def step[T](self, target: T, name: str) -> T:
         """Return a collection or a log for one write that covers the whole batch; see Job.step."""
         return self._steps.bind(target, {**self._query, "step": name})
 
@@ -156,7 +154,7 @@ class AsyncLog:
 
     async def read(
         self, start: Position = "oldest", end: Position = "next", *, skip_trimmed: bool = False
-    ) -> AsyncGenerator[LogItem, None]:
+    ) -> AsyncGenerator[LogItem]:
         query = {"from": _position(start), "to": _position(end)}
         while True:
             try:
@@ -173,11 +171,12 @@ class AsyncLog:
                 return
             query["from"] = page["next"]
 
-    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
+    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem]:
         return self._tail(_position(start), skip_trimmed, None)
 
-    async def _tail(self, start: str, skip_trimmed: bool, stop: Flag | None) -> AsyncGenerator[LogItem, None]:
-        async with closing(resumable_events(self._transport, self._path + "/tail", {"from": start}, stop)) as events:
+    async def _tail(self, start: str, skip_trimmed: bool, stop: Flag | None) -> AsyncGenerator[LogItem]:
+        events = resumable_events(self._transport, self._path + "/tail", {"from": start}, stop)
+        async with contextlib.aclosing(events):
             async for event in events:
                 if event["kind"] == "item":
                     yield _log_item(event)
@@ -264,13 +263,13 @@ class AsyncCursor(AsyncConsumer):
     def lost(self) -> AsyncFlag:
         return self._lease.lost
 
-    async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
+    async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem]:
         holding = self._holding()
         start = holding.position
         while True:
             await self._confirm(holding)
             with contextlib.suppress(StoppedError):  # The lease has expired.
-                async with closing(self._log._tail(start, skip_trimmed, holding.claim.lost)) as items:
+                async with contextlib.aclosing(self._log._tail(start, skip_trimmed, holding.claim.lost)) as items:
                     async for item in items:
                         await self._confirm(holding)
                         start = item.resume
@@ -351,8 +350,8 @@ class AsyncCursor(AsyncConsumer):
                 return _readable(items)
             request = poll if request is read else read
             if request is read:
-                async with closing(self._log._tail(start, False, stop)) as tail:
-                    await tail.__anext__()
+                async with contextlib.aclosing(self._log._tail(start, False, stop)) as tail:
+                    await anext(tail)
         raise StoppedError
 
     async def _confirm(self, holding: Holding | None = None) -> None:
@@ -398,7 +397,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})
         await self._transport.ask(Request("POST", self._path + "/seek", query))
 
-    async def failed(self) -> AsyncGenerator[dict[str, Any], None]:
+    async def failed(self) -> AsyncGenerator[dict[str, Any]]:
         query: dict[str, Any] = {}
         while True:
             page = await self._transport.ask(Request("GET", self._path + "/jobs/failed", query))

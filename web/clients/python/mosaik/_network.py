@@ -1,12 +1,10 @@
 """The entry point for asyncio. The blocking Network wraps AsyncNetwork and documents its methods."""
 
-from __future__ import annotations
-
 import builtins
 import os
 import ssl
-from collections.abc import AsyncGenerator, Awaitable, Iterable
-from typing import Any, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from typing import Any
 
 from ._attempts import Delivery, Request
 from ._cluster import Cluster
@@ -134,7 +132,7 @@ class AsyncNetwork:
         )
         return await self._transport.ask(request)
 
-    def call_stream(self, function: str, argument: Any = None) -> AsyncGenerator[Any, None]:
+    def call_stream(self, function: str, argument: Any = None) -> AsyncGenerator[Any]:
         return stream_call(self._transport, function, argument)
 
     async def serve(
@@ -155,7 +153,7 @@ class AsyncNetwork:
     async def status(self) -> dict[str, Any]:
         return dict(await self._transport.ask(Request("GET", "status")))
 
-    def follow(self, *of: str, changes: bool = False, availability: bool = False) -> AsyncGenerator[Event, None]:
+    def follow(self, *of: str, changes: bool = False, availability: bool = False) -> AsyncGenerator[Event]:
         return subscribe(self._transport, of, changes, availability)
 
     def close(self) -> None:

@@ -3,8 +3,6 @@
 OpenSSL takes these locks when it loads certificates, performs a handshake, or processes session tickets.
 """
 
-from __future__ import annotations
-
 import _thread  # gevent replaces threading.RLock with a lock that can hang native threads.
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Kills the processes that an interrupted job has started, but not the daemons of earlier jobs. This needs Linux."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import math

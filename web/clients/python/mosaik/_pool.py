@@ -1,16 +1,14 @@
 """The workers of a pool, which serves jobs or function calls."""
 
-from __future__ import annotations
-
 import collections
 import math
 import threading
 import time
-from collections.abc import Awaitable
-from typing import Callable, Generic, Protocol
+from collections.abc import Awaitable, Callable
+from typing import Protocol
 
 from ._attempts import StoppedError
-from ._runtime import POLL_INTERVAL, Flag, Runtime, T
+from ._runtime import POLL_INTERVAL, Flag, Runtime
 from ._shutdown import Shutdown
 
 _MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
@@ -51,7 +49,7 @@ class PollLimit:
                 self._free += 1
 
 
-class Pool(Generic[T]):
+class Pool[T]:
     """Runs workers that each take a task and process it, until the pool is stopped.
 
     take waits for a task. It raises StoppedError once its flag is set, and any other exception stops the pool. process

@@ -6,10 +6,6 @@ renewing the lease, and a last line with "value", which is the result if the par
 A child that cannot continue sends "not_started" or "crashed" with the reason. It exits at the end of its input.
 """
 
-from __future__ import annotations
-
-import asyncio
-import concurrent.futures
 import contextlib
 import dataclasses
 import json
@@ -18,8 +14,8 @@ import os
 import selectors
 import socket
 import time
-from collections.abc import Awaitable, Mapping
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
 
 from ._callables import call_guarded, child_loop
 from ._claimed_job import AsyncJob, JobClaimer
@@ -30,7 +26,7 @@ from ._handlers import call_handler, complete_job, report_failure
 from ._leases import Claim
 from ._libraries import close_old_async_connections, detach_from_parent, finalize_child, flush_buffers
 from ._orphans import JobStart
-from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, T, process_id, run_blocking
+from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, process_id, run_blocking
 
 _KILL_TIMEOUT = 1.0  # seconds to wait for a killed child, which may be stuck in the kernel
 _CHILD_EXIT_TIMEOUT = 5.0  # seconds after which a child that was asked to exit is killed
@@ -57,28 +53,16 @@ class ProcessRunner:
     """Runs each handler in a child process of its own, and reuses the children. It is safe for concurrent use."""
 
     def __init__(self, program: ChildProgram, max_jobs: int | None, expired: Callable[[], bool]) -> None:
-        """A child is replaced after max_jobs jobs. Children that are exiting are killed when expired returns true."""
-        self._program, self._expired = program, expired
+        """Start the fork server, which runs until close is called.
+
+        A child is replaced after max_jobs jobs. Children that are exiting are killed when expired returns true.
+        """
+        self._expired = expired
         self._runtime, self._max_jobs = program.source._transport.runtime, max_jobs or math.inf
-        self._server: concurrent.futures.Future[ForkServer] = concurrent.futures.Future()
         self._idle: list[_Child] = []
         self._exiting: list[tuple[ChildProcess, float]] = []  # with their deadlines
-
-    async def start(self) -> None:
-        """Start the fork server. The caller must call close even if this fails."""
-        if self._runtime.suspends:  # In CPython 3.14.0, a process that was forked in a task cannot run other tasks.
-            asyncio.get_running_loop().call_soon(self._fork)
-            await asyncio.sleep(0)
-        else:
-            self._fork()
-        self._server.result(0)
-
-    def _fork(self) -> None:
-        try:
-            flush_buffers()  # Otherwise each child would write their contents again.
-            self._server.set_result(ForkServer(lambda channel, start: _ChildWorker(self._program, channel).run(start)))
-        except BaseException as e:
-            self._server.set_exception(e)
+        flush_buffers()  # Otherwise each child would write their contents again.
+        self._server = ForkServer(lambda channel, start: _ChildWorker(program, channel).run(start))
 
     async def run(self, job: AsyncJob, canceled: Flag) -> object:
         """Return the handler's result. Kill the child when canceled is set, and raise HandlerCanceledError."""
@@ -121,10 +105,9 @@ class ProcessRunner:
 
     async def close(self) -> None:
         """End all children."""
-        if self._server.exception(0) is None:
-            with contextlib.closing(self._server.result()):
-                self.retire_idle()
-                await self.await_exits()
+        with contextlib.closing(self._server):
+            self.retire_idle()
+            await self.await_exits()
 
     def _acquire(self) -> _Child:
         with contextlib.suppress(IndexError):
@@ -133,7 +116,7 @@ class ProcessRunner:
                 child.process.close()
             return child
         try:
-            return _Child(self._server.result().start_child())
+            return _Child(self._server.start_child())
         except OSError as e:
             raise PoolBrokenError(str(e)) from e
 
@@ -237,7 +220,7 @@ class _ChildWorker:
                 log_failure("on_child_exit failed", e)
             finalize_child()
 
-    def _complete(self, work: Awaitable[T]) -> T:
+    def _complete[T](self, work: Awaitable[T]) -> T:
         return child_loop(self._owner).run_until_complete(work) if self._runtime.suspends else run_blocking(work)
 
     def _call_hook(self, hook: Callable[[], object] | None) -> None:

@@ -1,7 +1,5 @@
 """Name resolution that does not block a request. socket.getaddrinfo has no timeout, so it runs in a thread."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import encodings.idna  # noqa: F401  # getaddrinfo would load it late, and a failure to load a codec is permanent.
@@ -10,8 +8,8 @@ import ssl
 import threading
 import time
 import weakref
-from collections.abc import Sequence
-from typing import Any, Callable
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from ._runtime import process_id
 

@@ -5,8 +5,6 @@ loop. BlockingRuntime blocks the thread instead, so its coroutines never suspend
 an event loop.
 """
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import contextlib
@@ -18,10 +16,8 @@ import selectors
 import threading
 import time
 import types
-from collections.abc import AsyncGenerator, Awaitable, Coroutine, Iterator, Mapping
-from typing import Any, Callable, Protocol, TypeVar
-
-T = TypeVar("T")
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping
+from typing import Any, Protocol
 
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
 _MAX_CHECK_GAP = 0.2  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
@@ -196,7 +192,7 @@ class Runtime(abc.ABC):
         """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible."""
 
     @abc.abstractmethod
-    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, cleanup: Coroutine[Any, Any, T]) -> T:
         """Run a short cleanup to its end, even if the caller is canceled again, which anyio does at every await."""
 
     @abc.abstractmethod
@@ -249,7 +245,7 @@ class BlockingRuntime(Runtime):
             raise TypeError("the handler is a coroutine function: use mosaik.connect_async")
         return _finished_result(result)
 
-    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, cleanup: Coroutine[Any, Any, T]) -> T:
         return await cleanup
 
     def detach(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
@@ -281,12 +277,12 @@ class _Cleanup(asyncio.Task[Any]):
 _cleanups: set[asyncio.Task[Any]] = set()  # An event loop has only weak references to its tasks.
 
 
-def cancelable(work: Awaitable[T]) -> Awaitable[T]:
+def cancelable[T](work: Awaitable[T]) -> Awaitable[T]:
     """Move the user's code out of a task that cannot be canceled, because asyncio.timeout cancels the current task."""
     return asyncio.ensure_future(work) if isinstance(asyncio.current_task(), _Cleanup) else work
 
 
-def _start_cleanup(work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+def _start_cleanup[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
     task: asyncio.Task[T] = _Cleanup(work, loop=asyncio.get_running_loop(), name=name)
     _cleanups.add(task)
     task.add_done_callback(_forget_cleanup)
@@ -299,7 +295,7 @@ def _forget_cleanup(task: asyncio.Task[Any]) -> None:
         task.exception()  # The caller may be gone, and asyncio would log the exception.
 
 
-def _resolve(future: asyncio.Future[T], result: T) -> None:
+def _resolve[T](future: asyncio.Future[T], result: T) -> None:
     if not future.done():
         future.set_result(result)
 
@@ -316,7 +312,7 @@ class AsyncioRuntime(Runtime):
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)
 
-    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, cleanup: Coroutine[Any, Any, T]) -> T:
         task = _start_cleanup(cleanup, "mosaik cleanup")
         await asyncio.wait([task])
         return task.result()
@@ -424,7 +420,7 @@ class HandlerCanceledError(Exception):
 BLOCKING, ASYNCIO = BlockingRuntime(), AsyncioRuntime()
 
 
-def run_blocking(work: Awaitable[T]) -> T:
+def run_blocking[T](work: Awaitable[T]) -> T:
     """Run a coroutine that waits only through BlockingRuntime, and return its result."""
     try:
         work.__await__().send(None)
@@ -434,12 +430,12 @@ def run_blocking(work: Awaitable[T]) -> T:
     raise RuntimeError("a coroutine of the blocking client was suspended")
 
 
-def iterate_blocking(items: AsyncGenerator[T, None]) -> Iterator[T]:
+def iterate_blocking[T](items: AsyncGenerator[T]) -> Iterator[T]:
     """Yield the items of an asynchronous generator that waits only through BlockingRuntime."""
     try:
         while True:
             try:
-                item = run_blocking(items.__anext__())
+                item = run_blocking(anext(items))
             except StopAsyncIteration:
                 return
             yield item

@@ -1,7 +1,5 @@
 """How long a pool or a cursor that was told to stop waits for servers."""
 
-from __future__ import annotations
-
 import math
 import time
 

@@ -1,13 +1,11 @@
 """Turns SIGINT and SIGTERM into a stop event, in this process only."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import threading
-from collections.abc import Iterator
-from typing import Any, Callable
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from ._pool import StopEvent
 

@@ -1,14 +1,12 @@
 """Stages: a cursor that passes batches of items to a handler."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import functools
 import math
 import time
-from collections.abc import Awaitable
-from typing import Any, Callable, Protocol
+from collections.abc import Awaitable, Callable
+from typing import Any, Protocol
 
 from ._attempts import Backoff, StoppedError
 from ._errors import Error, is_interruption, is_temporary, logger, needs_split
@@ -103,7 +101,7 @@ class Stage:
                 interrupted = Flag(claim.lost, self._stopped)
                 try:
                     await self._process(await self._next_batch(batch_size, interrupted), interrupted)
-                except (StoppedError, HandlerCanceledError):
+                except StoppedError, HandlerCanceledError:
                     if not interrupted.is_set():
                         raise
                 finally:

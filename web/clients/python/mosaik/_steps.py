@@ -1,7 +1,5 @@
 """Steps: the writes of a handler that happen once."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses
@@ -13,7 +11,7 @@ from typing import Any
 from ._attempts import Delivery, Request, Response
 from ._cluster import Cluster
 from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, needs_split
-from ._runtime import T, process_id
+from ._runtime import process_id
 from ._transport import Transport
 
 
@@ -54,7 +52,7 @@ class StepUses:
         if self.error:
             raise self.error
 
-    def bind(self, target: T, query: dict[str, str]) -> T:
+    def bind[T](self, target: T, query: dict[str, str]) -> T:
         """Return a collection or a log whose writes have the step that query describes."""
         if not getattr(type(getattr(target, "_core", target)), "_has_steps", False):
             advice = "; the name of the step is the second argument" if isinstance(target, str) else ""

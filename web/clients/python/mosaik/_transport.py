@@ -1,13 +1,11 @@
 """Sends requests, and polls for jobs and locks."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import functools
 import time
-from collections.abc import Awaitable
-from typing import Any, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response

@@ -7,8 +7,6 @@ objects. While there is none, it checks its object with requests that do not wai
 A queue or a result can serve many waiters at once. So when a waiter of a line is served, the next ones check too.
 """
 
-from __future__ import annotations
-
 import math
 import time
 

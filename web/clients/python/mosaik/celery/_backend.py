@@ -1,7 +1,5 @@
 """The Celery result backend."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import contextvars
@@ -9,8 +7,8 @@ import functools
 import itertools
 import math
 import time
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Callable
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
 
 from celery import exceptions, states
 from celery.backends.base import KeyValueStoreBackend
@@ -23,7 +21,6 @@ from kombu.utils.encoding import bytes_to_str
 from .._attempts import Request
 from .._encoding import encoded, parameters
 from .._errors import Error, is_missing, is_temporary, logger
-from .._runtime import T
 from ._chords import Chord
 from ._publishers import call, chord_patience
 from ._store import MAX_BATCH_BYTES, MAX_VALUE_BYTES, open_store, too_large
@@ -94,7 +91,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def delete(self, key: str) -> None:
         self._store.map("results").delete(key)
 
-    def _write_meta(
+    def _write_meta[T](
         self, write: Callable[[str], T], task_id: str, result: Any, state: str, traceback: Any, request: Any
     ) -> T:
         """Pass an encoded state to write, which is repeated through outages. Raise EncodeError if it is too large."""

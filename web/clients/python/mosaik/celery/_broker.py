@@ -1,16 +1,14 @@
 """The Kombu transport."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect
 import math
 import os
-import socket
 import time
 import uuid
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from celery import current_app
 from celery.exceptions import ImproperlyConfigured
@@ -380,4 +378,4 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             if inbox.fileno() < 0:
                 raise ConnectionError("the connection is closed")
             if not inbox.wait(min(deadline - time.monotonic(), 3600)) and time.monotonic() >= deadline:
-                raise socket.timeout
+                raise TimeoutError

@@ -1,7 +1,5 @@
 """Counts the finished members of a chord."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .._encoding import quoted

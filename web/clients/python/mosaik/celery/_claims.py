@@ -4,8 +4,6 @@ Threads send all requests, so a busy event loop loses no lease, and an acknowled
 has a long poll. The queues with a backlog take turns in batches, which also carry the acknowledgements.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import dataclasses
@@ -13,8 +11,8 @@ import functools
 import math
 import threading
 import time
-from collections.abc import Iterator, Mapping
-from typing import Any, Callable
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
 
 from .._admission import Lane
 from .._attempts import Delivery, Request
@@ -403,7 +401,7 @@ class Claims:
         age, ids = Stopwatch(), [lease.grant["id"] for lease in leases]
         extended = self._retry(lambda: self._ask(leases[0].queue, "batch", {"extend": ids})["extended"], [])
         with self._changed:
-            for lease, sent, ok in zip(leases, ids, extended):
+            for lease, sent, ok in zip(leases, ids, extended, strict=False):
                 if lease.grant["id"] == sent:
                     lease.age, lease.lost = age, not ok
         if lost := sum(lease.lost and not (lease.action or lease.acknowledging) for lease in leases):

@@ -5,13 +5,12 @@ the task runs. The gate keeps each task until the pool has a free slot. A task w
 and any other task needs a stored acknowledgement. A task whose claim is lost is dropped, because its queue has it.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses
 import functools
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from celery.concurrency import solo
 from celery.exceptions import TaskRevokedError

@@ -1,12 +1,10 @@
 """Passes deliveries from background threads to the thread that runs Kombu's callbacks."""
 
-from __future__ import annotations
-
 import collections
 import selectors
 import socket
 import threading
-from typing import Callable
+from collections.abc import Callable
 
 from .._runtime import select_sockets
 

@@ -1,9 +1,8 @@
 """Sends events and the replies to control commands in the background, so that they never block an event loop."""
 
-from __future__ import annotations
-
 import threading
-from typing import Callable, NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 from .._errors import logger
 from .._runtime import process_id

@@ -1,16 +1,13 @@
 """Decides how long a publisher waits for a quorum."""
 
-from __future__ import annotations
-
 import inspect
-from collections.abc import Mapping
-from typing import Any, Callable, NamedTuple
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from celery import current_app
 from kombu.exceptions import OperationalError
 
 from .._errors import Error, is_temporary
-from .._runtime import T
 from ._store import Store, is_untrusted, with_timeout
 
 
@@ -52,7 +49,7 @@ def _patience_of(arguments: Mapping[str, Any]) -> Patience:
     return Patience(timeout, timeout is None and not has_policy and in_task())
 
 
-def call(store: Store, operation: Callable[[], T], limits: Patience | None = None) -> T:
+def call[T](store: Store, operation: Callable[[], T], limits: Patience | None = None) -> T:
     """Run an idempotent operation with the patience of its caller.
 
     Temporary errors become ConnectionError, to which Kombu applies its retry policies, unless the caller's own timeout

@@ -1,11 +1,9 @@
 """Stores messages in the queues and the logs that are bound to their exchange."""
 
-from __future__ import annotations
-
 import atexit
 import functools
-from collections.abc import Iterator
-from typing import Any, Callable
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from kombu.transport.virtual.exchange import STANDARD_EXCHANGE_TYPES
 

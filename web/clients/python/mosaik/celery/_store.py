@@ -1,7 +1,5 @@
 """The client that the transport and the backend share, and the names of their collections."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import dataclasses
@@ -10,9 +8,9 @@ import hashlib
 import re
 import ssl
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Callable
+from typing import Any
 
 from celery.exceptions import ImproperlyConfigured
 
@@ -23,7 +21,7 @@ from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
 from .._events import resumable_events
 from .._keys import WriteKey
-from .._runtime import Flag, T, iterate_blocking, run_blocking
+from .._runtime import Flag, iterate_blocking, run_blocking
 from .._transport import Transport
 
 MAX_VALUE_BYTES = 4_000_000  # of an encoded message or result; leaves room for its key in a write of 4 MiB
@@ -44,7 +42,7 @@ class _Transport(Transport):
         return await super().send(request if timeout is None else dataclasses.replace(request, timeout=timeout))
 
 
-def with_timeout(timeout: float | None, operation: Callable[[], T]) -> T:
+def with_timeout[T](timeout: float | None, operation: Callable[[], T]) -> T:
     """Run an operation whose requests have the given timeout. None keeps their own."""
     token = _timeout.set(timeout)
     try:
@@ -135,7 +133,7 @@ class Store:
         if error.status == 404:
             self._names.clear()
 
-    def retry(
+    def retry[T](
         self, operation: Callable[[], T], stop: Flag | None = None, final: Callable[[Error], bool] = lambda _: False
     ) -> T:
         """Repeat an idempotent operation through outages, unless final selects its error.

@@ -4,13 +4,11 @@ A private queue has one consumer, and exists only in that process. It is a posit
 its exchange share, so a process that dies leaves nothing behind.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import threading
-from collections.abc import Mapping
-from typing import Any, Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from .._attempts import Request
 from .._encoding import encoded

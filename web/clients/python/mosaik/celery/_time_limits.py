@@ -4,14 +4,13 @@ A time limit also covers the storing of the result and the sending of the task's
 It would therefore fail a task that has returned in time, and lose the rest of its chain.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import math
 import time
 import weakref
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from .._admission import Lane
 from .._attempts import Request

@@ -1,7 +1,5 @@
 """Watches the keys of results."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import time
@@ -14,9 +12,7 @@ from ._store import Store, is_untrusted, start_thread
 MAX_WATCHED = 64  # keys of an event stream; their URL must fit into the 8 KiB that proxies accept
 
 
-def watch(
-    store: Store, keys: Iterable[str], interval: float, deadline: float
-) -> Generator[tuple[str, str] | None, None, None]:
+def watch(store: Store, keys: Iterable[str], interval: float, deadline: float) -> Generator[tuple[str, str] | None]:
     """Yield the current and all later values of keys until the deadline, and None after each interval."""
     changes: queue.Queue[tuple[str, str] | Exception] = queue.Queue(MAX_WATCHED)
     stop = Flag()
