@@ -211,6 +211,9 @@ func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 		case !skip && !f.IsExported():
 			return pathError(at, "is not exported; export it, exclude it with the tag `mosaik:\"-\"`, "+
 				"give %v the methods AppendBinary and UnmarshalBinary, or %s", s.typ, registerAdvice(s.typ))
+		case isHiddenFromJSON(f) && len(b.cfg.unregistered) == 0: // data that predates a registered codec has the field
+			return pathError(at, "has the tag `json:\"-\"`, but would be sent and shown to clients; "+
+				"add the tag `mosaik:\"-\"` to exclude it, or `mosaik:%q` to keep it", f.Name)
 		}
 		if skip {
 			if key && f.Name != "_" {
@@ -244,6 +247,11 @@ func fieldName(f reflect.StructField) (name string, skip bool, err error) {
 	default:
 		return tag, false, nil
 	}
+}
+
+// isHiddenFromJSON reports whether only a json tag excludes a field.
+func isHiddenFromJSON(f reflect.StructField) bool {
+	return f.Tag.Get("json") == "-" && f.Tag.Get("mosaik") == "" && f.Name != "_"
 }
 
 func isNameRune(r rune) bool {

@@ -70,7 +70,7 @@ type (
 	}
 	keptForCBOR struct {
 		A int
-		B int `json:"-" cbor:"B"`
+		B int `json:"-" cbor:"B" mosaik:"B"`
 	}
 	mosaikExcludes struct {
 		A int
@@ -189,9 +189,9 @@ func TestAcceptedTypesRoundTrip(t *testing.T) {
 	checkBothCodecs[map[string]any](t, "has no encoding", "decodes as a different type")
 	checkBothCodecs[cbor.Tag](t, "has no encoding", "decodes as a different type")
 
-	checkBothCodecs[jsonExcludes](t, "", "json:\"-\"")
+	checkBothCodecs[jsonExcludes](t, "`mosaik:\"B\"` to keep it", "json:\"-\"")
 	checkBothCodecs[jsonExcludesUnexported](t, hidden, hidden)
-	checkBothCodecs[jsonExcludesBase](t, "", "json:\"-\"")
+	checkBothCodecs[jsonExcludesBase](t, "`mosaik:\"-\"` to exclude it", "json:\"-\"")
 	checkBothCodecs[keptForCBOR](t, "", "")
 	checkBothCodecs[mosaikExcludes](t, "", "add the tag `cbor:\"-\"`")
 	checkBothCodecs[bothExclude](t, "", "")

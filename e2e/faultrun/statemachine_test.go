@@ -38,7 +38,7 @@ type command struct {
 	Op       uint8
 	Key      uint32
 	Old, New int64
-	Pad      []byte `json:"-"` // only increases the size
+	Pad      []byte `json:"-" mosaik:"Pad"` // only increases the size
 }
 
 // apply returns the new value of a cell and the result of the command.
