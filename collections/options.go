@@ -190,6 +190,18 @@ func ShareValues() Option {
 	})
 }
 
+// JSONValues makes a handle create its collection with JSON values, which it converts as encoding/json does. Programs in other
+// languages then see addresses, decimals and UUIDs in their text forms, and can store members that the Go type lacks.
+//
+// If the collection already has JSON values, a handle converts them even without the option. If it has other values, the calls of the
+// handle fail with [ErrTypeMismatch]. The option has no effect on the value type [JSON].
+func JSONValues() Option {
+	return scopeJSONValues.of(func(o *options) error {
+		o.JSONValues = true
+		return nil
+	})
+}
+
 // WithGroup passes options to the group of the collection.
 func WithGroup(opts ...groups.Option) Option {
 	return func(o *options) error {

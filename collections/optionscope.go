@@ -35,6 +35,7 @@ var (
 	scopeBounded          = &optionScope{name: "Bounded", kinds: []engine.Kind{engine.KindVec, engine.KindQueue}}
 	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []engine.Kind{engine.KindLog}}
 	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []engine.Kind{engine.KindLog}}
+	scopeJSONValues       = &optionScope{name: "JSONValues", kinds: []engine.Kind{engine.KindMap, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog}}
 	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
 	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}

@@ -35,6 +35,7 @@ func TestOptionScopes(t *testing.T) {
 		"Observer":           {Observer(), all, ""},
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
 		"RequireTicket":      {RequireTicket(nil), all, ""},
+		"JSONValues":         {JSONValues(), "map vec cell once queue log", ""},
 		"ShareValues":        {ShareValues(), "map cell once", ""},
 		"StrictSteps":        {StrictSteps(), all, ""},
 		"Voter":              {Voter(), all, ""},

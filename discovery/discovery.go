@@ -172,6 +172,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 // initialEntry builds and signs the local entry at startup.
 func (d *Discovery) initialEntry() (*wire.Signed, error) {
 	e := newEntry(d.env.Network, d.localAddr(), int64(d.host.Incarnation()))
+	e.e.Protocol = protocolName(d.host.Versions())
 	d.env.Names.Set(d.self, names.Clean(d.env.Name))
 	e, err := e.edit(setName(d.env.Name), addTags(d.env.Tags))
 	if err != nil {

@@ -140,9 +140,6 @@ type Node struct {
 	// RetainingBackups counts the running backups that keep replaced or deleted values in memory while the memory is short.
 	RetainingBackups atomic.Int64
 
-	// Warned has a key for each warning that the node logs only once. Each package uses its own key type.
-	Warned sync.Map
-
 	metrics       *metrics
 	statusLimiter *statusLimiter // limits incoming status requests
 

@@ -16,6 +16,19 @@ func isOpaque(typ string) bool {
 	return typ != jsonvalue.Description && (strings.Contains(typ, "binary(") || strings.Contains(typ, "proto("))
 }
 
+// OpaqueRows reports whether only the handle can tell that it decodes a row. That holds if the keys, priorities or values are opaque,
+// or are converted as encoding/json does.
+func (t *Types) OpaqueRows() bool {
+	c := t.converter()
+	return t.opaqueRows || (c != nil && c.standard)
+}
+
+// MayRejectRows reports whether the handle is likely to reject a row that the replicas take for decodable.
+func (t *Types) MayRejectRows() bool {
+	c := t.converter()
+	return t.mayRejectRows || (c != nil && c.goType == "")
+}
+
 // mayReject reports whether the type t with a description has opaque parts other than stable ones; see [isStable].
 func mayReject(t reflect.Type, description string) bool {
 	seen := make(map[reflect.Type]bool)

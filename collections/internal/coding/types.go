@@ -26,14 +26,20 @@ type Types struct {
 	Pair Pair
 	// key and Value are the coders for the Go types in pair.
 	key, Value coder
+	// own is the coder of the value type's own encoding. It differs from Value only if DeclaresJSON is set. If ownErr is set, the type
+	// has no such encoding, and own only creates values.
+	own    coder
+	ownErr error
+	// DeclaresJSON is set if the handle declares JSON values that follow encoding/json, whatever its Go type.
+	DeclaresJSON bool
 	// JSON reports whether the handle uses JSON.
 	JSON bool
 	// DecodesEachRead is set if readers must not share a decoded value, so that an index has to hold encoded values.
 	DecodesEachRead bool
-	// OpaqueValues is set if the Go type of the values is opaque, and OpaqueRows if that of the keys, priorities or values is; see opaque.go.
-	OpaqueValues, OpaqueRows bool
-	// MayRejectRows is set if the rows have an opaque part whose decoder is likely to reject what other programs write.
-	MayRejectRows bool
+	// OpaqueValues is set if the Go type of the values is opaque; see opaque.go.
+	OpaqueValues bool
+	// opaqueRows and mayRejectRows are the results of the methods with these names, unless the handle converts JSON values.
+	opaqueRows, mayRejectRows bool
 	// Indexable is set if keys with equal encodings are equal under ==, so that a Go map can find them.
 	Indexable bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
@@ -47,12 +53,9 @@ type Types struct {
 	foreignKeys atomic.Bool
 	// hasMethods is set if a part of the Go type of the values has binary methods or a registered codec.
 	hasMethods bool
-	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
+	// stubErrors returns the error messages of the binary methods that decode nothing. It is set for Go types.
 	stubErrors func() []string
 	Skipped    Skipped
-	// WarnOnce logs a warning, unless the node has logged that message about the same subject in this collection. It must be set before
-	// a handle with Go types adopts a schema.
-	WarnOnce func(subject, message string, args ...any)
 	// versions belongs to the latest schema that a JSON handle has seen, and foreign caches the result of foreignFields.
 	versions atomic.Pointer[replica.Versions]
 	foreign  atomic.Pointer[foreignFields]
@@ -82,13 +85,20 @@ type Codecs struct {
 	previous *Codecs
 	// messages is nil unless the values contain protobuf messages.
 	messages *codec.MessageMerger
+	// converter is Value if that converts JSON values to a Go type, and otherwise nil.
+	converter *convertingCoder
 }
 
 // Buffers holds scratch buffers for encoding and decoding.
 var Buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // TypesOf returns the types for a pair. For a queue, priorities has the priority type as its key type. For other kinds, priorities is nil.
-func TypesOf(p Pair, priorities *Types) (*Types, error) {
+func TypesOf(p Pair, priorities *Types) (*Types, error) { return newTypes(p, priorities, false) }
+
+// JSONTypesOf is like TypesOf for a handle that declares JSON values.
+func JSONTypesOf(p Pair, priorities *Types) (*Types, error) { return newTypes(p, priorities, true) }
+
+func newTypes(p Pair, priorities *Types, declaresJSON bool) (*Types, error) {
 	t, priorityType := &Types{Pair: p, decoders: make(map[string]Decoder)}, ""
 	if priorities != nil && !priorities.JSON {
 		priorityType = priorities.Current.Load().Row.Key
@@ -97,29 +107,34 @@ func TypesOf(p Pair, priorities *Types) (*Types, error) {
 	if t.key, err = p.keyCoder(); err != nil {
 		return nil, fmt.Errorf("collections: keys: %w", err)
 	}
-	if t.Value, err = p.valueCoder(); err != nil {
+	t.own, t.ownErr = p.valueCoder()
+	_, jsonKeys := t.key.(jsonCoder)
+	_, jsonValues := t.own.(jsonCoder)
+	t.JSON = jsonKeys || jsonValues
+	t.DeclaresJSON = declaresJSON && !t.JSON
+	t.Value, err = t.own, t.ownErr
+	if t.DeclaresJSON {
+		t.Value = t.jsonValueCoder(true)
+		_, err = t.standardCoder()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("collections: values: %w", err)
 	}
-	_, jsonKeys := t.key.(jsonCoder)
-	_, jsonValues := t.Value.(jsonCoder)
-	t.JSON = jsonKeys || jsonValues
 	if t.JSON {
 		return t, nil
 	}
-	valueType := reflect.TypeOf(t.Value.NewValue()).Elem()
+	valueType := t.valueType()
 	t.DecodesEachRead = HasReferences(valueType)
 	_, description := t.Value.description()
 	t.hasMethods = description != jsonvalue.Description && strings.Contains(description, "binary(")
-	if t.hasMethods {
-		t.stubErrors = sync.OnceValue(func() []string { return stubErrors(valueType, description, make(map[reflect.Type]bool)) })
-	}
+	t.stubErrors = sync.OnceValue(func() []string { return stubErrors(valueType, description, make(map[reflect.Type]bool)) })
 	_, keys := t.key.description()
 	t.OpaqueValues = isOpaque(description)
-	t.OpaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
+	t.opaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
 	t.registeredKeys = isRegistered(keys)
 	t.Registered = t.registeredKeys || isRegistered(description)
 	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
-	t.MayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
+	t.mayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
 	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct           // such as a cached hash or a time zone
 	t.Indexable = !HasReferences(keyType) && !mayOmitFields
 	return t, t.setCodecs(t.key, t.Value, priorityType)
@@ -133,11 +148,19 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
 	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest(), messages: messageMergerOf(value)}
 	c.keyOrder = sync.OnceValue(func() *keyOrder { return t.newKeyOrder(c) })
+	if converter, ok := value.(convertingCoder); ok {
+		c.converter = &converter
+	}
 	if !t.JSON {
 		c.previous = t.Current.Load()
 	}
 	t.Current.Store(c)
 	return nil
+}
+
+// IsSameAs reports whether two handles of a replica can share their types.
+func (t *Types) IsSameAs(other *Types) bool {
+	return !t.JSON && t.Pair == other.Pair && t.DecodesEachRead == other.DecodesEachRead && t.DeclaresJSON == other.DeclaresJSON
 }
 
 // Row returns the handle's row type. It returns nil for JSON and for JSON values, which other handles can adopt.
@@ -203,10 +226,10 @@ func (t *Types) Encode(k, v any) (key, value string, err error) {
 	return both[:end], both[end:], nil
 }
 
-// CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only binary methods and registered
-// codecs can reject their own output. It ignores the errors of a method that decodes nothing.
+// CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only the methods of a type and
+// registered codecs can reject their own output. It ignores the errors of a method that decodes nothing.
 func CheckDecodes[T string | []byte](t *Types, encoded T) error {
-	if !t.hasMethods {
+	if c := t.converter(); !t.hasMethods && (c == nil || !c.hasMethods) {
 		return nil
 	}
 	c := t.Pin()
@@ -389,7 +412,7 @@ func (t *Types) CheckSchema(s *replica.Schema) error {
 	if err := s.CheckTypes(c.Row); err != nil {
 		return fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err)
 	}
-	return nil
+	return c.checkConversion(s)
 }
 
 // AdoptSchema makes a JSON handle use the latest types of the schema, and another handle use JSON values or a former
@@ -400,7 +423,7 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 	}
 	if !t.JSON {
 		if HasJSONValues(s) {
-			t.adoptJSONValues()
+			t.adoptJSONValues(s)
 		}
 		if differs := s.Declared() && s.Key != t.Current.Load().Row.Key; differs != t.foreignKeys.Load() {
 			t.foreignKeys.Store(differs)

@@ -25,6 +25,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/node/service"
@@ -74,7 +75,7 @@ type Collection struct {
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
 // a queue; priorityPair is nil for other kinds. own must be empty, and becomes its Local.
 func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair, own *Local) (*Collection, error) {
-	t, priorities, err := handleTypes(pair, priorityPair)
+	t, priorities, err := handleTypes(pair, priorityPair, o.JSONValues)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		Name: o.Name, Kind: k, Capacity: o.Capacity, Types: t, PriorityTypes: priorities, Local: own,
 		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup), popTurn: make(chan struct{}, 1),
 	}
-	t.Skipped.Logger, t.WarnOnce = own.newLogger, own.warnOnce
+	t.Skipped.Logger = own.newLogger
 	c.Turns.Handle = NewHandleNumber()
 	return c, nil
 }
@@ -128,13 +129,17 @@ func (c *Collection) OpenError(err error) error {
 }
 
 // handleTypes returns the types for the arguments of New. priorities is nil if priorityPair is.
-func handleTypes(pair, priorityPair coding.Pair) (t, priorities *coding.Types, err error) {
+func handleTypes(pair, priorityPair coding.Pair, jsonValues bool) (t, priorities *coding.Types, err error) {
 	if priorityPair != nil {
 		if priorities, err = coding.TypesOf(priorityPair, nil); err != nil {
 			return nil, nil, err
 		}
 	}
-	t, err = coding.TypesOf(pair, priorities)
+	typesOf := coding.TypesOf
+	if jsonValues {
+		typesOf = coding.JSONTypesOf
+	}
+	t, err = typesOf(pair, priorities)
 	return t, priorities, err
 }
 
@@ -146,7 +151,7 @@ func (c *Collection) PrepareWrite(ctx context.Context) error {
 	switch {
 	case c.Declared.Load():
 		return nil
-	case c.Types.Registered: // the collection may turn out to have a former encoding
+	case c.Types.Registered || c.Types.DeclaresJSON: // the collection may turn out to have a former encoding or conversion
 		return c.EnsureDeclared(ctx)
 	default:
 		return c.Backend.PrepareUndeclared(ctx)
@@ -222,6 +227,9 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	}
 	d := new(c.Backend.Schema()).Declaration(own.Row, c.Capacity, c.Kind.MergesValues())
 	cmd := replica.Command{Do: d.Ops}
+	if c.createsStandardJSON(own.Row) {
+		cmd.Do = replica.StandardJSONOps(own.Row, c.Capacity)
+	}
 	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
 		err = refreshSchema(ctx)
@@ -233,6 +241,11 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 		return err
 	}
 	problem := results[0].Problem
+	if problem == replica.None && c.Types.Converts() { // another handle may have created the collection with another rule
+		if err := c.CheckSchema(); err != nil {
+			return fault.NotApplied(err)
+		}
+	}
 	c.Declared.Store(problem == replica.None)
 	switch problem {
 	case replica.TypeMismatch:
@@ -250,6 +263,16 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 			"if a field or an embedded struct was renamed, keep its old name with the tag `mosaik:\"OldName\"`", "removed", d.Removed, "added", d.Added)
 	}
 	return nil
+}
+
+// versionStandardJSON is the first protocol version whose typed handles can use a collection with replica.StandardJSONOps.
+const versionStandardJSON = 19
+
+// createsStandardJSON reports whether the declaration of row creates JSON values that follow encoding/json. Unless the program asks
+// for that, it does not while the network has a node of v0.14.
+func (c *Collection) createsStandardJSON(row replica.RowType) bool {
+	createsJSON := row.Value == jsonvalue.Type && !new(c.Backend.Schema()).Declared()
+	return createsJSON && (c.Types.DeclaresJSON || c.Local.Node.Agent.AllPeersSupport(versionStandardJSON))
 }
 
 // TimeOrZero converts Unix nanoseconds to a time in UTC. It converts zero to the zero time.

@@ -20,6 +20,7 @@ type Config struct {
 	Lease       time.Duration    // see LeaseTime
 	Quota       *int64           // see Quota; nil if the option is not given
 	ShareValues bool             // see ShareValues
+	JSONValues  bool             // see JSONValues
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket
 	Passive     bool             // see clientopt.Passive

@@ -59,7 +59,7 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Sc
 	enc.SetEscapeHTML(false)
 	h := exportHeader{Collection: c.Kind.Name, Name: c.Name, Keys: s.Key}
 	if s.Declared() {
-		h.Values, h.More = s.Types[0], s.Types[1:]
+		h.Values, h.More = s.ValueTypes()[0], s.ValueTypes()[1:]
 	}
 	if err := enc.Encode(h); err != nil {
 		return err

@@ -62,17 +62,6 @@ func (i *Local) newLogger() *slog.Logger {
 	return i.Node.Logger.With("collection", i.Name, "kind", i.Kind.Name)
 }
 
-// warnOnce implements coding.Types.WarnOnce. The node remembers the warnings, because a program may open a client for each request.
-func (i *Local) warnOnce(subject, message string, args ...any) {
-	type warning struct {
-		collection       id.ID
-		subject, message string
-	}
-	if _, logged := i.Node.Warned.LoadOrStore(warning{i.Access.Group, subject, message}, nil); !logged {
-		i.newLogger().Warn(message, args...)
-	}
-}
-
 // isSame reports whether two states belong to the same collection on the same node.
 func (i *Local) isSame(other *Local) bool {
 	return i.Node == other.Node && i.Access.Group == other.Access.Group

@@ -36,11 +36,11 @@ func (c *Collection) ApplyRemoval(ctx context.Context, op replica.Op) (*exchange
 		return new(exchange.Reply), 0, err
 	}
 	op.Value = c.Types.GoType()
-	if c.Types.OpaqueRows && !c.InTxn {
+	if c.Types.OpaqueRows() && !c.InTxn {
 		return c.removeOpaque(ctx, op)
 	}
 	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
-	if c.Types.OpaqueRows && err == nil {
+	if c.Types.OpaqueRows() && err == nil {
 		if cause := c.decodeError(res); cause != nil { // the transaction has changed only its copy
 			return new(exchange.Reply), 0, c.Reject(cause)
 		}
@@ -56,7 +56,7 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 	}
 	cmd := c.Command(op)
 	cmd.Identity = id.Identity(&cmd, 0)
-	if !c.Types.MayRejectRows {
+	if !c.Types.MayRejectRows() {
 		res, version, err := c.Apply(ctx, cmd)
 		return c.checkRemoved(ctx, cmd, res, version, err)
 	}

@@ -107,7 +107,7 @@ func (i *instance) addHandle(handle *member, t *coding.Types, lease time.Duratio
 				return nil, fmt.Errorf("%w on this node: %w", fault.ErrTypeMismatch, err)
 			}
 		}
-		if v.Pair == t.Pair && v.DecodesEachRead == t.DecodesEachRead && !t.JSON {
+		if v.IsSameAs(t) {
 			use = v
 		}
 	}

@@ -66,14 +66,14 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	})
 	s.Keys = schema.Key
 	s.Priorities = schema.Priority
-	s.Values = schema.Types
+	s.Values = schema.ValueTypes()
 	s.Bound = int(schema.Capacity)
 	policy := s.Group.Policy
 	s.Reproposes = policy.Merge != "surface" && (c.Local.Access.MergeOption || policy.AvailabilityFirst != 0)
 	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}
-	if len(schema.Types) > 1 && !c.supportsV3() {
+	if schema.Versions() != nil && !c.supportsV3() {
 		s.Note = "v0.2 has stored the collection, and not all members have returned since: writes remove the fields that their program does not know"
 	}
 	if c.Kind == engine.KindLog {

@@ -179,7 +179,7 @@ func (c *member) beginTx() (t *txn) {
 		own := &stateMachine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
 		replica.DropEntryLeases(own.data)
 		t = &txn{base: base, copy: own, parent: c, readSet: make(map[string]*replica.Text), readsAll: m.kind.Rows != replica.KindTable}
-		if len(base.Schema().Types) > 1 {
+		if base.Schema().Versions() != nil {
 			t.spare = m.clone()
 			replica.DropEntryLeases(&t.spare.Replica)
 		}

@@ -31,7 +31,7 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int, skip func(key s
 	}
 	now -= now % millisecond // the time of a Claim has this resolution, so it would not find a job that became due since
 	n, next = q.Available(now)
-	if len(r.schema.Types) < 2 {
+	if r.schema.Versions() == nil {
 		return min(n, limit), next
 	}
 	n = 0

@@ -10,6 +10,27 @@ import (
 
 // A replica looks into JSON values only if it deduplicates, because stored commands from before that treat them as opaque.
 
+// standardJSONMark is the first type of a collection whose Go handles convert JSON values as encoding/json does; see decision 19. No
+// value has this type. To v0.14, it is a compatible version of jsonvalue.Type, but not one that its typed handles convert.
+const standardJSONMark = jsonvalue.Codec + " ?" + jsonvalue.Description
+
+// StandardJSON reports whether the collection was created with [StandardJSONOps].
+func (s *Schema) StandardJSON() bool { return s.Declared() && s.Types[0] == standardJSONMark }
+
+// StandardJSONOps returns the declaration of t, which must have JSON values, for a new collection. If the collection has types by
+// the time it is applied, it is an ordinary declaration.
+func StandardJSONOps(t RowType, capacity uint64) []Op {
+	return declareOps(t, capacity, standardJSONMark, t.Value)
+}
+
+// ValueTypes returns the types that values can have.
+func (s *Schema) ValueTypes() []string {
+	if s.StandardJSON() {
+		return s.Types[1:]
+	}
+	return s.Types
+}
+
 // sumJSON implements Sum for JSON values.
 func sumJSON(a, b, limit string) (string, Problem) {
 	sum, err := jsonvalue.Add(a, b)

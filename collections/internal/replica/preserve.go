@@ -33,7 +33,7 @@ func (r *Replica) noteRemoved(v removedValue) {
 }
 
 // preservesFields reports whether the current command may need to preserve unknown fields.
-func (r *Replica) preservesFields() bool { return r.v3 && len(r.schema.Types) > 1 }
+func (r *Replica) preservesFields() bool { return r.v3 && r.schema.Versions() != nil }
 
 // preserveFields returns the value to store when a command replaces old with next. old.Type is zero if there is no
 // previous value.

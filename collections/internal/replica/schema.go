@@ -51,6 +51,9 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 // declare adds the types of a program if they are compatible.
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := op.rowType()
+	if t.Value == standardJSONMark && s.Declared() { // the next operation declares the type
+		return None
+	}
 	if !s.Declared() {
 		s.Key = t.Key
 		s.Priority = t.Priority
@@ -89,7 +92,7 @@ func (s *Schema) fields(c *wirefmt.Coder) {
 
 func (s *Schema) add(value string) {
 	s.Types, s.digests = append(s.Types, value), append(s.digests, RowType{s.Key, s.Priority, value}.Digest())
-	if len(s.Types) > 1 {
+	if len(s.ValueTypes()) > 1 {
 		s.versions = &Versions{schema: Schema{Key: s.Key, Priority: s.Priority, Types: s.Types, digests: s.digests}}
 	}
 }
@@ -107,7 +110,7 @@ func (s *Schema) CheckTypes(t RowType) error {
 		return fmt.Errorf("priorities are %s, not %s", s.Priority, t.Priority)
 	}
 	other, own := SplitType(t.Value)
-	for _, typ := range s.Types {
+	for _, typ := range s.ValueTypes() {
 		format, otherSchema := SplitType(typ)
 		_, err := codec.Compare(otherSchema, own)
 		if err == nil {

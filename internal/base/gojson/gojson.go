@@ -2,19 +2,20 @@
 //
 //   - A mosaik tag names or excludes a field, and takes precedence over the name in its json tag.
 //   - A struct that has binary methods, but neither JSON nor text methods, is the Base64 of their output.
+//   - An integer field accepts a whole number with an exponent, which is how JavaScript programs send one beyond 2^53.
 //   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for invalid
 //     UTF-8, for an array of another length, and for a top-level object that has none of the struct's fields.
 package gojson
 
 import (
 	"bytes"
-	"encoding"
 	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
-	"errors"
 	"fmt"
+	"math/big"
 	"reflect"
+	"regexp"
 	"sync"
 )
 
@@ -31,6 +32,8 @@ type Converter struct {
 	// HasMethods is set if a part of the type other than time.Time converts itself, so that it may reject its own output.
 	HasMethods bool
 
+	// standIn is the type that package json receives; see standIns.
+	standIn reflect.Type
 	options json.Options
 	// object is the struct that the type is or points to, or nil if there is none or if it converts itself.
 	object reflect.Type
@@ -43,13 +46,15 @@ func For(t reflect.Type) (*Converter, error) {
 	if c, ok := converters.Load(t); ok {
 		return c.(*Converter), nil
 	}
-	s := survey{seen: map[reflect.Type]bool{}, standIns: map[reflect.Type]reflect.Type{}}
+	s := survey{seen: map[reflect.Type]bool{}}
 	if err := s.visit(t, t.String()); err != nil {
 		return nil, err
 	}
 	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, options: standard}
-	if len(s.standIns) > 0 { // the functions slow down each value
-		c.options = json.JoinOptions(standard, s.substitution())
+	b := standIns{built: map[reflect.Type]reflect.Type{}, hooked: map[reflect.Type]reflect.Type{}}
+	c.standIn = b.of(t)
+	if len(b.hooked) > 0 {
+		c.options = json.JoinOptions(standard, b.hooks())
 	}
 	if object := pointee(t); object.Kind() == reflect.Struct && !ConvertsItself(object) && !isBinary(object) {
 		c.object = object
@@ -60,19 +65,24 @@ func For(t reflect.Type) (*Converter, error) {
 
 // CheckStandard returns an error if encoding/json itself would omit an unexported field of the type t.
 func CheckStandard(t reflect.Type) error {
-	s := survey{seen: map[reflect.Type]bool{}, standIns: map[reflect.Type]reflect.Type{}, ignoresBinary: true}
+	s := survey{seen: map[reflect.Type]bool{}, ignoresBinary: true}
 	return s.visit(t, t.String())
 }
 
 // Marshal returns the JSON of the value that v points to.
-func (c *Converter) Marshal(v any) ([]byte, error) { return json.Marshal(v, c.options) }
+func (c *Converter) Marshal(v any) ([]byte, error) { return json.Marshal(as(c.standIn, v), c.options) }
 
 // Unmarshal stores JSON in the zero value that v points to.
 func (c *Converter) Unmarshal(text []byte, v any) error {
-	if err := json.Unmarshal(text, v, c.options); err != nil || c.object == nil {
+	value := reflect.ValueOf(v)
+	err := json.Unmarshal(text, as(c.standIn, v), c.options)
+	if err != nil && bytes.Contains(text, []byte("e+")) {
+		value.Elem().SetZero()
+		err = json.Unmarshal(stringOrExponent.ReplaceAllFunc(text, expandExponent), as(c.standIn, v), c.options)
+	}
+	if err != nil || c.object == nil {
 		return err
 	}
-	value := reflect.ValueOf(v)
 	for value.Kind() == reflect.Pointer && !value.IsNil() {
 		value = value.Elem()
 	}
@@ -80,6 +90,17 @@ func (c *Converter) Unmarshal(text []byte, v any) error {
 		return fmt.Errorf("the object has none of the fields of %v", c.object)
 	}
 	return nil
+}
+
+// stringOrExponent matches a string, or a number in canonical form whose exponent is small enough for a 64-bit integer.
+var stringOrExponent = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\b[\d.]+e\+1\d\b`)
+
+// expandExponent converts a match of stringOrExponent to an integer literal, if it is a whole number.
+func expandExponent(match []byte) []byte {
+	if n, ok := new(big.Rat).SetString(string(match)); ok && n.IsInt() {
+		return n.Num().Append(nil, 10)
+	}
+	return match
 }
 
 // lacksAllFields reports whether text is an object that has members, but none for a field of the struct.
@@ -90,49 +111,9 @@ func (c *Converter) lacksAllFields(text []byte) bool {
 	}
 	for name := range members {
 		probe, _ := json.Marshal(map[string]any{name: nil}) // the name is valid
-		if json.Unmarshal(probe, reflect.New(c.object).Interface(), c.options, json.RejectUnknownMembers(true)) == nil {
+		if json.Unmarshal(probe, reflect.New(c.standIn).Interface(), c.options, json.RejectUnknownMembers(true)) == nil {
 			return false
 		}
 	}
 	return true
-}
-
-// substitution returns the options that convert the surveyed types as their stand-ins.
-func (s *survey) substitution() json.Options {
-	standIns := s.standIns
-	marshal := func(e *jsontext.Encoder, v any) error {
-		switch standIn, ok := standIns[reflect.TypeOf(v)]; {
-		case !ok:
-			return errors.ErrUnsupported // selects the default
-		case standIn != nil:
-			return json.MarshalEncode(e, reflect.NewAt(standIn, reflect.ValueOf(v).UnsafePointer()).Interface())
-		}
-		data, err := marshalBinary(v)
-		if err != nil {
-			return err
-		}
-		return json.MarshalEncode(e, append([]byte{}, data...)) // nil would be null
-	}
-	unmarshal := func(d *jsontext.Decoder, v any) error {
-		switch standIn, ok := standIns[reflect.TypeOf(v)]; {
-		case !ok:
-			return errors.ErrUnsupported
-		case standIn != nil:
-			return json.UnmarshalDecode(d, reflect.NewAt(standIn, reflect.ValueOf(v).UnsafePointer()).Interface())
-		}
-		var data []byte
-		if err := json.UnmarshalDecode(d, &data); err != nil || data == nil {
-			return err
-		}
-		return v.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
-	}
-	return json.JoinOptions(json.WithMarshalers(json.MarshalToFunc(marshal)), json.WithUnmarshalers(json.UnmarshalFromFunc(unmarshal)))
-}
-
-// marshalBinary returns the binary form of a value for which isBinary holds.
-func marshalBinary(v any) ([]byte, error) {
-	if a, ok := v.(encoding.BinaryAppender); ok {
-		return a.AppendBinary(nil)
-	}
-	return v.(encoding.BinaryMarshaler).MarshalBinary()
 }

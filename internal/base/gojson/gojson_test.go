@@ -25,6 +25,16 @@ type Tree struct {
 	Children []Tree `json:"children,omitempty"`
 }
 
+// Forest and grove contain each other through unnamed types.
+type (
+	Forest struct{ Groves []*grove }
+	grove  struct {
+		Size   int `mosaik:"size"`
+		Others []*grove
+		Forest *Forest
+	}
+)
+
 func TestDifferencesFromStandardLibrary(t *testing.T) {
 	type tagged struct {
 		base
@@ -42,6 +52,8 @@ func TestDifferencesFromStandardLibrary(t *testing.T) {
 		`{"owner":"a","Region":"b","count":"3","included":"c"}`:            tagged{base: base{"a", "b"}, Count: 3, Included: "c", secret: 0},
 		`{"base":{"owner":"a","Region":""},"Time":"0001-01-01T00:00:00Z"}`: named{base: base{Tenant: "a"}},
 		`{"k":[{"name":"a","children":[{"name":"b"}]}]}`:                   map[string][]*Tree{"k": {{Name: "a", Children: []Tree{{Name: "b"}}}}},
+		`{"Groves":[{"size":1,"Others":[{"size":2,"Others":null,"Forest":{"Groves":[{"size":3,"Others":null,"Forest":null}]}}],"Forest":null}]}`: Forest{
+			[]*grove{{Size: 1, Others: []*grove{{Size: 2, Forest: &Forest{[]*grove{{Size: 3}}}}}}}},
 		`{"n":7}`:                     map[string]big.Int{"n": *big.NewInt(7)},
 		`{"Link":"aHR0cDovL3U6cEBo"}`: struct{ Link url.URL }{url.URL{Scheme: "http", User: url.UserPassword("u", "p"), Host: "h"}},
 	} {
@@ -91,6 +103,18 @@ func TestNothingIsLostSilently(t *testing.T) {
 		if err := unmarshal[base](text); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
+	}
+}
+
+func TestIntegerWithExponent(t *testing.T) {
+	type event struct {
+		Nanos int64
+		Text  string
+	}
+	c, _ := For(reflect.TypeFor[event]())
+	var got event
+	if err := c.Unmarshal([]byte(`{"Nanos":-1.7e+18,"Text":"\\\" 1e+18"}`), &got); err != nil || got != (event{-17e17, `\" 1e+18`}) {
+		t.Errorf("got %+v and %v", got, err)
 	}
 }
 

@@ -15,9 +15,6 @@ import (
 // survey walks a type.
 type survey struct {
 	seen map[reflect.Type]bool
-	// standIns has an entry for the pointer type of each struct that encoding/json cannot convert by itself. The entry is the result
-	// of standIn, or nil if isBinary holds.
-	standIns map[reflect.Type]reflect.Type
 	// ignoresBinary is set if binary methods have no effect, as in encoding/json.
 	ignoresBinary bool
 	// differs and hasMethods determine the fields of the Converter.
@@ -31,10 +28,8 @@ func (s *survey) visit(t reflect.Type, path string) error {
 	}
 	s.seen[t] = true
 	switch k := t.Kind(); {
-	case ConvertsItself(t):
+	case ConvertsItself(t) || (isBinary(t) && !s.ignoresBinary):
 		s.hasMethods = true
-	case isBinary(t) && !s.ignoresBinary:
-		s.hasMethods, s.standIns[reflect.PointerTo(t)] = true, nil
 	case k == reflect.Struct:
 		return s.visitStruct(t, path)
 	case k == reflect.Map:
@@ -72,9 +67,6 @@ func (s *survey) visitStruct(t reflect.Type, path string) error {
 			return err
 		}
 	}
-	if standIn := standIn(t, nil); standIn != t {
-		s.standIns[reflect.PointerTo(t)] = standIn
-	}
 	return nil
 }
 
@@ -105,38 +97,6 @@ func MemberOf(f reflect.StructField) Member {
 		name = cmp.Or(name, f.Name)
 		return Member{Name: name, Differs: !strings.EqualFold(name, f.Name)}
 	}
-}
-
-// standIn returns a struct with the memory layout of t, whose json tags express the mosaik tags of t and of the structs that it embeds.
-// It returns t if there are none. outer lists the structs that embed t.
-func standIn(t reflect.Type, outer []reflect.Type) reflect.Type {
-	fields, isNeeded := slices.Collect(t.Fields()), false
-	for i, f := range fields {
-		m, tag := MemberOf(f), f.Tag.Get("json")
-		_, isTagged := f.Tag.Lookup("mosaik")
-		switch _, options, _ := strings.Cut(tag, ","); {
-		case m.Promotes && !slices.Contains(outer, pointee(f.Type)):
-			embedded := standIn(pointee(f.Type), append(outer, t))
-			if f.Type.Kind() == reflect.Pointer {
-				embedded = reflect.PointerTo(embedded)
-			}
-			isNeeded = isNeeded || embedded != f.Type
-			f.Type, tag = embedded, ",embed" // reflect.StructOf cannot embed every type
-		case m.Name == "":
-			tag = "-"
-		case isTagged:
-			tag = strings.TrimSuffix(m.Name+","+options, ",")
-		}
-		if !f.IsExported() {
-			f.Name = fmt.Sprintf("Field%d_%s", i, f.Name)
-		}
-		fields[i] = reflect.StructField{Name: f.Name, Type: f.Type, Tag: reflect.StructTag(fmt.Sprintf("json:%q", tag))}
-		isNeeded = isNeeded || isTagged
-	}
-	if !isNeeded {
-		return t
-	}
-	return reflect.StructOf(fields)
 }
 
 func isEmbeddedStruct(f reflect.StructField) bool {

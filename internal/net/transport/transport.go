@@ -50,6 +50,9 @@ type Host interface {
 	// ID returns the node's own identity.
 	ID() id.PeerID
 
+	// Versions returns the protocol versions that the host supports.
+	Versions() Versions
+
 	// Incarnation returns the incarnation that this host presents in its hellos. It increases if a peer remembers a
 	// higher incarnation from an earlier run, which is reported as [IncarnationRaised].
 	Incarnation() Incarnation
