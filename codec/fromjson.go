@@ -34,6 +34,8 @@ type fromJSON struct {
 	// lenient selects the rules of LenientJSON. Replicas use them to decide whether a command succeeds, so the set of values
 	// that they accept must not change.
 	lenient bool
+	// bare is set if the Base64 of opaque values has no prefix.
+	bare bool
 }
 
 // value appends the encoding of v.
@@ -321,16 +323,13 @@ func (fj *fromJSON) appendPairs(s *shape, v jsonvalue.Raw, depth int) (entries [
 	fj.out = appendUvarint(fj.out, uint64(v.Len()))
 	for _, p := range v.Elements() {
 		fj.path = fj.path[:parent]
-		if !p.IsArray() || p.Len() != 2 {
-			return nil, fj.errorf("must be a list of pairs, but contains %s", summarize(p))
-		}
-		var pair [2]jsonvalue.Raw
-		for i, part := range p.Elements() {
-			pair[i] = part
+		pair, err := fj.splitPair(p)
+		if err != nil {
+			return nil, err
 		}
 		start, outer := len(fj.out), fj.key
 		fj.key, fj.path = true, append(fj.path, "[key]"...)
-		err := fj.value(s.key, pair[0], depth)
+		err = fj.value(s.key, pair[0], depth)
 		fj.key = outer
 		if err != nil {
 			return nil, err
@@ -343,6 +342,17 @@ func (fj *fromJSON) appendPairs(s *shape, v jsonvalue.Raw, depth int) (entries [
 		entries = append(entries, mapEntry{start, middle, len(fj.out)})
 	}
 	return entries, nil
+}
+
+// splitPair returns the key and the value in an element of a list of pairs.
+func (fj *fromJSON) splitPair(p jsonvalue.Raw) (pair [2]jsonvalue.Raw, err error) {
+	if !p.IsArray() || p.Len() != 2 {
+		return pair, fj.errorf("must be a list of pairs, but contains %s", summarize(p))
+	}
+	for i, part := range p.Elements() {
+		pair[i] = part
+	}
+	return pair, nil
 }
 
 func (fj *fromJSON) appendFloat(s *shape, v jsonvalue.Raw) (err error) {
@@ -418,11 +428,18 @@ func (fj *fromJSON) appendZero(s *shape) error {
 
 // appendOpaque appends the bytes that the binary methods of the type would write for v.
 func (fj *fromJSON) appendOpaque(s *shape, v jsonvalue.Raw) error {
-	if !v.IsString() {
+	text := v.Text()
+	data, isBase64 := text, true
+	if !fj.bare {
+		data, isBase64 = strings.CutPrefix(text, jsonvalue.OpaquePrefix)
+	}
+	switch {
+	case !isBase64 && s.isOpaque():
+		return &FieldError{string(fj.path), &jsonvalue.OpaqueError{Type: s.name, Got: summarize(v)}}
+	case !v.IsString():
 		return fj.mismatchError(s, v)
 	}
-	text := v.Text()
-	raw, err := base64.StdEncoding.DecodeString(text)
+	raw, err := base64.StdEncoding.DecodeString(data)
 	if newStandardValue(s) == nil {
 		if err != nil {
 			return fj.errorf("must be Base64: %w", err)
@@ -435,7 +452,7 @@ func (fj *fromJSON) appendOpaque(s *shape, v jsonvalue.Raw) error {
 	case errText == nil:
 		fj.out = append(fj.out, binary...)
 	// The value has no text form, like an invalid address with a port.
-	case err == nil && newStandardValue(s).UnmarshalBinary(raw) == nil:
+	case isBase64 && err == nil && newStandardValue(s).UnmarshalBinary(raw) == nil:
 		fj.out = append(fj.out, raw...)
 	default:
 		return fj.errorf("must be %s: %w", s.name, errText)

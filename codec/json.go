@@ -26,8 +26,9 @@ type FormatResolver[T any] interface {
 //   - A time before the year 0 or after the year 9999 has a sign or more digits, as in "12000-01-31T00:00:00Z".
 //   - An integer from 2^53 to 10^21 may have an exponent in the input, as in 1.7e18.
 //   - Non-finite floats are the strings "NaN", "+Inf" and "-Inf".
-//   - Protobuf messages and the output of binary methods are Base64. However, url.URL and the types of net/netip use
-//     their text form if they have one.
+//   - An opaque value is a string with "base64:" and the Base64 of its bytes, as in "base64:AQI=". Opaque are protobuf messages, and
+//     types with binary methods or a registered codec. Append rejects their text form, which only the Go type can convert. However,
+//     url.URL and the types of net/netip use their text form if they have one. A []byte is Base64 without a prefix.
 //   - Untyped JSON, which "mosaik stream pub --format json" sends, is passed through unchanged.
 //
 // Append encodes fields that are missing from the JSON as zero, up to 8 MiB for one value. If the JSON does not match the
@@ -48,14 +49,25 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 		c.fingerprint = fingerprint(description)
 	case "cbor/1":
 	case "raw/1":
-		c.root = &shape{kind: kBinary, min: 1}
+		c.root, c.bare = &shape{kind: kBinary, min: 1}, true // plain bytes
 	default:
 		return nil, fmt.Errorf("%w: codec %.40q has no JSON form", ErrType, name)
 	}
 	return c, nil
 }
 
-// LenientJSON is like [JSON], for JSON that was not written with the type in mind. Its Append accepts more input:
+// BareJSON is like [JSON], but the Base64 of an opaque value has no prefix, as in stored JSON and in the exports of v0.14. Its Append
+// cannot tell such a value from text that happens to be Base64, so do not use it for other input.
+func BareJSON(name, description string) (Codec[json.RawMessage], error) {
+	c, err := JSON(name, description)
+	if typed, ok := c.(jsonCodec); ok {
+		typed.bare = true
+		return typed, nil
+	}
+	return c, err
+}
+
+// LenientJSON is like [BareJSON], for JSON that was not written with the type in mind. Its Append accepts more input:
 //
 //   - It ignores members that a struct lacks. At the top level, it rejects an object in which no member matches.
 //   - If no member has the name of a field, it uses a member whose name differs only in case.
@@ -66,7 +78,7 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 func LenientJSON(name, description string) (Codec[json.RawMessage], error) {
 	c, err := JSON(name, description)
 	if typed, ok := c.(jsonCodec); ok {
-		typed.lenient = true
+		typed.lenient, typed.bare = true, true
 		return typed, nil
 	}
 	return c, err
@@ -79,6 +91,8 @@ type jsonCodec struct {
 	root *shape
 	// lenient is set by LenientJSON.
 	lenient bool
+	// bare is set if the Base64 of opaque values has no prefix.
+	bare bool
 }
 
 // Name implements [Codec].
@@ -96,7 +110,7 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 	if err != nil {
 		return dst, fmt.Errorf("%w: %w", ErrValue, err)
 	}
-	w := fromJSON{out: dst, lenient: c.lenient}
+	w := fromJSON{out: dst, lenient: c.lenient, bare: c.bare}
 	switch {
 	case c.root == nil:
 		err = w.appendCBOR(value, MaxDepth)
@@ -106,14 +120,20 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 		err = w.value(c.root, value, MaxDepth)
 	}
 	if err != nil {
-		return dst, fmt.Errorf("%w: %w", ErrValue, err)
+		return dst, valueError{err}
 	}
 	return w.out, nil
 }
 
+// valueError is an ErrValue that formats its cause on demand, as jsonvalue.InKey requires.
+type valueError struct{ cause error }
+
+func (e valueError) Error() string   { return ErrValue.Error() + ": " + e.cause.Error() }
+func (e valueError) Unwrap() []error { return []error{ErrValue, e.cause} }
+
 // Decode implements [Codec].
 func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
-	w := toJSON{reader: reader{buf: src}, maxLen: maxInflation*(len(src)+1) + 2*len(c.description)}
+	w := toJSON{reader: reader{buf: src}, maxLen: maxInflation*(len(src)+1) + 2*len(c.description), bare: c.bare}
 	var err error
 	switch {
 	case c.root == nil:
@@ -121,7 +141,7 @@ func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
 		return err
 	case c.name != "postcard/1":
 		w.pos = len(src)
-		w.out = opaqueJSON(c.root, src)
+		w.writeBytes(c.root, src)
 	default:
 		err = w.value(c.root, MaxDepth)
 	}

@@ -204,7 +204,7 @@ func TestJSONOfOtherCodecs(t *testing.T) {
 	for _, got := range [][2]string{
 		{show("cbor/1", "", raw), `{"A":-1,"B":["x"],"C":1.5}`},
 		{show("raw/1", "", []byte("abc")), `"YWJj"`},
-		{show("binary/1", "binary(main.T)", []byte("abc")), `"YWJj"`},
+		{show("binary/1", "binary(main.T)", []byte("abc")), `"base64:YWJj"`},
 		{show("binary/1", "binary(netip.Addr)", []byte{127, 0, 0, 1}), `"127.0.0.1"`},
 		{show("binary/1", "binary(url.URL)", []byte("http://a/b?c")), `"http://a/b?c"`},
 	} {

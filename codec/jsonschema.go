@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // JSONSchema returns a JSON Schema (draft 2020-12) for the documents that the codec from [JSON] produces for the given
@@ -127,6 +129,6 @@ func opaqueSchema(s *shape) object {
 	case s.name == "":
 		return object{"type": "string", "contentEncoding": "base64"}
 	default:
-		return object{"type": "string", "contentEncoding": "base64", "description": s.name}
+		return object{"type": "string", "pattern": "^" + jsonvalue.OpaquePrefix, "description": s.name}
 	}
 }

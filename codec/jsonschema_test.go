@@ -27,7 +27,7 @@ func TestJSONSchema(t *testing.T) {
 		"<3 string>":          `{"oneOf":[{"additionalProperties":false,"properties":{"3":{"type":"string"}},"required":["3"],"type":"object"}]}`,
 		"{Next ?#0}":          `{"additionalProperties":false,"properties":{"Next":{"anyOf":[{},{"type":"null"}]}},"type":"object"}`,
 		"binary(netip.Addr)":  `{"description":"netip.Addr","type":"string"}`,
-		"binary(shop.Secret)": `{"contentEncoding":"base64","description":"shop.Secret","type":"string"}`,
+		"binary(shop.Secret)": `{"description":"shop.Secret","pattern":"^base64:","type":"string"}`,
 	} {
 		if got, err := JSONSchema("postcard/1", description); err != nil || string(got) != want {
 			t.Errorf("%s:\ngot  %s, %v\nwant %s", description, got, err, want)

@@ -99,8 +99,8 @@ func TestMergerCheckOfNestedSlices(t *testing.T) {
 // A modified element must not hide the loss in a later, unchanged one.
 func TestMergerCheckPrefersErrValue(t *testing.T) {
 	const source, target = "[]{Name string, N u32, ID binary(x)}", "[]{Name string, N u32, ID ?binary(x), Old bool}"
-	err := checkMerge(t, source, target, `[{"Name":"a","N":1,"ID":"AQ=="},{"Name":"b","ID":"AA=="},{"Name":"c","ID":"Ag=="}]`,
-		`[{"Name":"a","ID":"AQ==","Old":true},{"Name":"b","Old":true}]`)
+	err := checkMerge(t, source, target, `[{"Name":"a","N":1,"ID":"base64:AQ=="},{"Name":"b","ID":"base64:AA=="},{"Name":"c","ID":"base64:Ag=="}]`,
+		`[{"Name":"a","ID":"base64:AQ==","Old":true},{"Name":"b","Old":true}]`)
 	if !errors.Is(err, codec.ErrLoss) || !errors.Is(err, codec.ErrValue) {
 		t.Errorf("Check returns %v", err)
 	}

@@ -24,6 +24,8 @@ type toJSON struct {
 	out []byte
 	// maxLen is the maximum length of out.
 	maxLen int
+	// bare is set if the Base64 of opaque values has no prefix.
+	bare bool
 }
 
 func (tj *toJSON) write(text string) { tj.out = append(tj.out, text...) }
@@ -54,7 +56,7 @@ func (tj *toJSON) value(s *shape, depth int) error {
 		case s.kind == kString:
 			tj.out = jsonvalue.AppendString(tj.out, string(raw))
 		default:
-			tj.out = append(tj.out, opaqueJSON(s, raw)...)
+			tj.writeBytes(s, raw)
 		}
 		return nil
 	case kRaw, kArray:
@@ -203,8 +205,8 @@ func (tj *toJSON) writeFloat(bits int) error {
 	return nil
 }
 
-// opaqueJSON returns the JSON for a protobuf message or for the output of binary methods.
-func opaqueJSON(s *shape, raw []byte) []byte {
+// writeBytes writes a byte slice, a protobuf message, or the output of binary methods or of a registered codec.
+func (tj *toJSON) writeBytes(s *shape, raw []byte) {
 	if v := newStandardValue(s); v != nil && v.UnmarshalBinary(raw) == nil {
 		text := fmt.Sprint(v)
 		if t, ok := v.(encoding.TextMarshaler); ok {
@@ -212,10 +214,15 @@ func opaqueJSON(s *shape, raw []byte) []byte {
 			text = string(short)
 		}
 		if again, err := binaryFromText(s, text); err == nil && bytes.Equal(again, raw) {
-			return jsonvalue.AppendString(nil, text)
+			tj.out = jsonvalue.AppendString(tj.out, text)
+			return
 		}
 	}
-	return jsonvalue.AppendString(nil, base64.StdEncoding.EncodeToString(raw))
+	tj.write(`"`)
+	if s.kind != kBytes && !tj.bare {
+		tj.write(jsonvalue.OpaquePrefix)
+	}
+	tj.out = append(base64.StdEncoding.AppendEncode(tj.out, raw), '"')
 }
 
 // newStandardValue returns a new value of the type of s if that is a standard library type with a text form. Otherwise

@@ -280,7 +280,7 @@ func TestDecoderPanicsInReadCache(t *testing.T) {
 				if _, err := m.Put(t.Context(), "bad", 0); !errors.Is(err, collections.ErrNotApplied) {
 					t.Errorf("Put of a value that panics returned %v", err)
 				}
-				must(must(collections.NewMap[string, collections.JSON](node, "m")).Put(t.Context(), "bad", `""`))
+				must(must(collections.NewMap[string, collections.JSON](node, "m")).Put(t.Context(), "bad", `"base64:"`))
 				writeAndRead(2)
 				writeAndRead(3)
 				if recovered(func() { m.Get("bad") }) == nil {

@@ -253,7 +253,7 @@ func TestPoolSkipsUndecodableJobs(t *testing.T) {
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		q := mustOpen[*collections.PriorityQueue[int, string, color]](t)(collections.NewPriorityQueue[int, string, color](net.Node(0), "jobs"))
 		other := must(collections.NewPriorityQueue[collections.JSON, collections.JSON, collections.JSON](net.Node(0), "jobs"))
-		must(other.Push(t.Context(), "0", `"new"`, `"dGVhbA=="`)) // teal, which q refuses to write
+		must(other.Push(t.Context(), "0", `"new"`, `"base64:dGVhbA=="`)) // teal, which q refuses to write
 		mustWrite[color](t)(q.Push(t.Context(), 0, "last", color{"red"}))
 		if got := workUntilLast(t, q); !slices.Equal(got, []string{"last"}) || q.Len() != 1 {
 			t.Errorf("the worker ran %q, and %d jobs are left", got, q.Len())

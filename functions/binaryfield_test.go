@@ -68,8 +68,8 @@ func TestCallJSONOmitsBinaryField(t *testing.T) {
 		serve(t, net.Node(0), "f", echoParcel)
 		for i := range 2 {
 			for request, want := range map[string]string{
-				`{"Name":"a"}`:             `{"Name":"a","ID":"AAA="}`,
-				`{"Name":"a","ID":"AQI="}`: `{"Name":"a","ID":"AQI="}`,
+				`{"Name":"a"}`:                    `{"Name":"a","ID":"base64:AAA="}`,
+				`{"Name":"a","ID":"base64:AQI="}`: `{"Name":"a","ID":"base64:AQI="}`,
 			} {
 				for got, err := range functions.CallJSON(t.Context(), net.Node(i), "f", request) {
 					if err != nil || got != want {

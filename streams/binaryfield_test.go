@@ -51,7 +51,7 @@ func TestJSONOmitsBinaryField(t *testing.T) {
 		}
 		time.Sleep(time.Second) // only a consumer that is older than the producer is entitled to the first items
 		p := produceJSON(t, net.Node(0), "s")
-		sendJSON(t, p, `{"Name":"b"}`, `{"Name":"a","ID":"AQI="}`)
+		sendJSON(t, p, `{"Name":"b"}`, `{"Name":"a","ID":"base64:AQI="}`)
 		if err := p.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestJSONOmitsBinaryFieldOfTypedProducer(t *testing.T) {
 		produce[parcelV2](t, net.Node(0), streams.Named("s"))
 		c := consume[parcelV2](t, net.Node(1), streams.Named("s"))
 		p := produceJSON(t, net.Node(0), "s")
-		sendJSON(t, p, `{"Name":"a","ID":"AQI="}`, `{"Name":"b"}`)
+		sendJSON(t, p, `{"Name":"a","ID":"base64:AQI="}`, `{"Name":"b"}`)
 		expect(t, c, parcelV2{"a", uid{1, 2}}, parcelV2{Name: "b"})
 		if err := p.Send(t.Context(), []byte(`{"ID":5}`)); !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), "field ID must be") {
 			t.Errorf("invalid ID: %v, want an error that names the field", err)
@@ -99,10 +99,10 @@ func TestJSONWithBinaryFieldKeepsType(t *testing.T) {
 		own := codec.Must(codec.For[parcelV2]())
 		c := consume[json.RawMessage](t, net.Node(0), streams.Named("s"), streams.WithCodec(codec.Must(codec.JSON(own.Name(), codec.Description(own)))))
 		p := produceJSON(t, net.Node(1), "s")
-		sendJSON(t, p, `{"Name":"a","ID":"AQI="}`)
+		sendJSON(t, p, `{"Name":"a","ID":"base64:AQI="}`)
 		if err := p.Send(t.Context(), []byte(`{"Name":"b"}`)); !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), "field ID is missing") {
 			t.Errorf("omitted ID after the first item: %v", err)
 		}
-		expectJSON(t, c, `{"Name":"a","ID":"AQI="}`)
+		expectJSON(t, c, `{"Name":"a","ID":"base64:AQI="}`)
 	})
 }

@@ -28,7 +28,7 @@ func (t *Types) describedCoder() (c convertingCoder, err error) {
 	if err := checkDescribed(t.valueType(), "value", description, make(map[reflect.Type]bool)); err != nil {
 		return c, fmt.Errorf("%s: %w", context, err)
 	}
-	exact, err := codec.JSON(format, description)
+	exact, err := codec.BareJSON(format, description)
 	if err != nil {
 		return c, err
 	}

@@ -29,6 +29,11 @@ func (t *Types) MayRejectRows() bool {
 	return t.mayRejectRows || (c != nil && c.goType == "")
 }
 
+// HasOpaque reports whether one of the type strings belongs to an opaque type.
+func HasOpaque(types ...string) bool {
+	return slices.ContainsFunc(types, func(typ string) bool { return typ != jsonvalue.Type && isOpaque(typ) })
+}
+
 // mayReject reports whether the type t with a description has opaque parts other than stable ones; see [isStable].
 func mayReject(t reflect.Type, description string) bool {
 	seen := make(map[reflect.Type]bool)

@@ -243,7 +243,7 @@ func CheckDecodes[T string | []byte](t *Types, encoded T) error {
 // appendKey appends scratch data to dst, and then the ordered encoding of a key, which starts at the index from.
 func (c *Codecs) appendKey(dst []byte, k any) (b []byte, from int, err error) {
 	if b, err = c.Key.Append(dst, k); err != nil {
-		return nil, 0, err
+		return nil, 0, jsonvalue.InKey(err)
 	}
 	from = len(b)
 	b, err = c.order.Append(b, b[len(dst):])

@@ -33,11 +33,19 @@ type (
 
 		// More lists the later versions of the value type. Import accepts values of all these types.
 		More []string `json:"more,omitempty"`
+		// Prefixed is set if the types have opaque parts, whose Base64 then has the prefix of codec.JSON. The exports of v0.14 and
+		// earlier releases lack both.
+		Prefixed bool `json:"prefixed,omitempty"`
 	}
 	exportTrailer struct {
 		Elements *int `json:"elements"`
 	}
 )
+
+// hasOpaque reports whether the elements have opaque parts, given the type of their priorities.
+func (h *exportHeader) hasOpaque(priority string) bool {
+	return coding.HasOpaque(h.Keys, priority, h.Values) || coding.HasOpaque(h.More...)
+}
 
 // exportElement is one line of an export. The kind of the collection determines which fields are present.
 type exportElement struct {
@@ -61,6 +69,7 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Sc
 	if s.Declared() {
 		h.Values, h.More = s.ValueTypes()[0], s.ValueTypes()[1:]
 	}
+	h.Prefixed = h.hasOpaque(s.Priority)
 	if err := enc.Encode(h); err != nil {
 		return err
 	}
@@ -160,6 +169,7 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			if h.Collection != c.Kind.Name {
 				return fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
+			conv.bare = !h.Prefixed && h.hasOpaque(own.Row.Priority)
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue
 		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
@@ -239,6 +249,8 @@ func maxExportLine(keyType, valueType string) int {
 type jsonConverter struct {
 	schema *replica.Schema
 	codecs map[string]codec.Codec[json.RawMessage]
+	// bare is set for an import whose header shows that its Base64 has no prefix. In other input, such a string may be text.
+	bare bool
 	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
 	// schema.
 	otherTypes []string
@@ -252,7 +264,12 @@ func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error)
 	c := jc.codecs[typ]
 	if c == nil {
 		var err error
-		if c, err = coding.JSONCodecOf(typ); err != nil {
+		if jc.bare && coding.HasOpaque(typ) {
+			c, err = codec.BareJSON(replica.SplitType(typ))
+		} else {
+			c, err = coding.JSONCodecOf(typ)
+		}
+		if err != nil {
 			return nil, err
 		}
 		jc.codecs[typ] = c
@@ -384,8 +401,11 @@ func (jc *jsonConverter) encode(typ string, text json.RawMessage, key bool) (rep
 		return "", err
 	}
 	b, err := c.Append(nil, &text)
-	if err != nil || !key {
+	switch {
+	case !key:
 		return replica.Text(b), err
+	case err != nil:
+		return "", jsonvalue.InKey(err)
 	}
 	o, err := codec.OrderingOf(replica.SplitType(typ))
 	if err == nil {

@@ -42,7 +42,7 @@ func (v *View) Keys(field string, from, to uint64) (keys []uint64, inexact []int
 		}
 		d, known := decoders[r.Type]
 		if !known && r.Type > 0 && int(r.Type) <= len(v.Types) {
-			d, _ = codec.JSON(replica.SplitType(v.Types[r.Type-1]))
+			d = documentCodec(v.Types[r.Type-1])
 			decoders[r.Type] = d
 		}
 		var document json.RawMessage
@@ -56,6 +56,13 @@ func (v *View) Keys(field string, from, to uint64) (keys []uint64, inexact []int
 		keys = append(keys, key)
 	}
 	return keys, inexact, nil
+}
+
+// documentCodec returns the codec for the JSON that is hashed, or nil if the type has no JSON form. The hashes are stored, so that form
+// must not change.
+func documentCodec(typ string) codec.Codec[json.RawMessage] {
+	c, _ := codec.BareJSON(replica.SplitType(typ))
+	return c
 }
 
 // hashField hashes the text of a nested field of a JSON document. A missing field is the same as null. The hash is stored in

@@ -46,7 +46,7 @@ func (s store) open(t *typ) (program, bool) {
 		d.Ops = []replica.Op{replica.DeclareOp(row, 0)}
 	}
 	s.apply(replica.Command{Do: d.Ops})
-	own := must(codec.JSON(replica.SplitType(row.Value)))
+	own := must(codec.BareJSON(replica.SplitType(row.Value)))
 	write := func(value any) error {
 		data := must(own.Append(nil, new(json.RawMessage(jsonOf(value)))))
 		cmd := replica.NewCommand(row.Digest(), replica.Op{Act: replica.Put, Key: "k", Value: replica.Text(data)})
@@ -67,7 +67,7 @@ func (s store) open(t *typ) (program, bool) {
 			return nil
 		}
 		var text json.RawMessage
-		check(must(codec.JSON(replica.SplitType(s.Schema().Type(stored.Value.Type)))).Decode([]byte(stored.Value.Data), &text))
+		check(must(codec.BareJSON(replica.SplitType(s.Schema().Type(stored.Value.Type)))).Decode([]byte(stored.Value.Data), &text))
 		return t.view(treeOf(string(text)))
 	}
 	return program{t, write, read}, true

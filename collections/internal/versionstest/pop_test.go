@@ -37,7 +37,7 @@ func (e *envelope) UnmarshalBinary(b []byte) error {
 }
 
 func envelopeJSON(text string) collections.JSON {
-	return collections.JSON(`"` + base64.StdEncoding.EncodeToString([]byte(text)) + `"`)
+	return collections.JSON(`"base64:` + base64.StdEncoding.EncodeToString([]byte(text)) + `"`)
 }
 
 // poppable is a queue or a list of envelopes.

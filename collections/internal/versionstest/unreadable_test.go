@@ -53,9 +53,9 @@ func writeOnly[V any](t *testing.T, value V, want collections.JSON) {
 }
 
 func TestWriteOnlyProgram(t *testing.T) {
-	writeOnly(t, failingDecoder(0), `"AA=="`)
-	writeOnly(t, map[string][]*failingDecoder{"a": {new(failingDecoder(1))}}, `{"a":["AQ=="]}`)
-	writeOnly(t, struct{ A panickingDecoder }{1}, `{"A":"AQ=="}`)
+	writeOnly(t, failingDecoder(0), `"base64:AA=="`)
+	writeOnly(t, map[string][]*failingDecoder{"a": {new(failingDecoder(1))}}, `{"a":["base64:AQ=="]}`)
+	writeOnly(t, struct{ A panickingDecoder }{1}, `{"A":"base64:AQ=="}`)
 	writeOnly(t, struct{ A absentDecoder }{1}, `{"A":1}`)
 	simulate(t, "another field fails", func(t *testing.T, l *lab) {
 		type both struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // QueueEntry is an entry of a queue with a JSON priority, key and value.
@@ -65,7 +66,7 @@ func CanonicalKey(keys string, key collections.JSON) (collections.JSON, error) {
 	if err == nil {
 		err = types.Decode(encoded, &text)
 	}
-	return collections.JSON(text), err
+	return collections.JSON(text), jsonvalue.InKey(err)
 }
 
 // MaxListedNames is the number of names that [ListNames] spells out.

@@ -284,7 +284,8 @@ func (c *converter) identifier(r record, p *part) (text json.RawMessage, encoded
 			return nil, nil, err
 		}
 	}
-	return p.encode(v)
+	text, encoded, err = p.encode(v)
+	return text, encoded, jsonvalue.InKey(err)
 }
 
 // valueOf converts the value of a record.

@@ -1,0 +1,36 @@
+package jsonvalue
+
+import (
+	"errors"
+	"fmt"
+)
+
+// OpaquePrefix precedes the Base64 of a value that only its Go type can decode. Without it, text that happens to be Base64, such as
+// the decimal "1250", would pass for the bytes of such a value.
+const OpaquePrefix = "base64:"
+
+// OpaqueError reports JSON that lacks [OpaquePrefix]. Its message continues a sentence that starts with the name of the field.
+type OpaqueError struct {
+	Type string // the name of the Go type
+	Got  string // a summary of the JSON
+	// InKey is set by [InKey].
+	InKey bool
+}
+
+func (e *OpaqueError) Error() string {
+	remedy := "declare it as a string in Go, or use a collection with JSON values, as collections.JSONValues() creates"
+	if e.InKey {
+		remedy = "use a collection whose keys are strings"
+	}
+	return fmt.Sprintf("must be %q and the Base64 of its bytes, not %s, because only a Go program can convert text to %s; to write text, %s",
+		OpaquePrefix, e.Got, e.Type, remedy)
+}
+
+// InKey returns the error of encoding a key. It makes an [OpaqueError] in err speak of a key, provided that the errors around it
+// format their messages on demand, as those of codec.JSON do.
+func InKey(err error) error {
+	if e, ok := errors.AsType[*OpaqueError](err); ok {
+		e.InKey = true
+	}
+	return err
+}
