@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
@@ -50,12 +51,18 @@ func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Cal
 		Function: idOf(name), Name: name, Request: typeString(c.requests), Response: typeString(c.responses),
 		Policy: o.calling, Nearest: o.nearest, AvoidRejecting: o.avoidRejecting,
 		Idempotent: o.idempotent, Hedge: o.hedge, Timeout: o.timeout,
-		Resolve: func(response string) (any, error) { return decoderFor(c.responses, trimStreamPrefix(response)) },
+		Resolve: func(response string) (any, error) {
+			if response == jsonvalue.Type { // from a ServeJSON handler
+				d, err := codec.JSONDecoder[R]()
+				return jsonResponses[R]{d}, err
+			}
+			return decoderFor(c.responses, trimStreamPrefix(response))
+		},
 	}
 	items := cfg
 	items.Response = streamPrefix + cfg.Response
-	// A ServeJSON handler encodes its response in the declared type, and cannot supply a missing field of a type with
-	// binary methods unless that field is a pointer. Other handlers respond in their own type.
+	// A ServeJSON handler of v0.14 encodes its response in the declared type, and cannot supply a missing field of a type
+	// with binary methods unless that field is a pointer. Other handlers respond in their own type.
 	cfg.Response = optionalType(cfg.Response)
 	if c.expected, err = decoderFor(c.responses, cfg.Response); err != nil {
 		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
@@ -89,11 +96,19 @@ func decode[R any](body []byte, types any, expected codec.Decoder[R]) (r R, err 
 	if !ok {
 		d = expected
 	}
-	if err := d.Decode(body, &r); err != nil {
+	_, isJSON := d.(jsonResponses[R])
+	switch err := d.Decode(body, &r); {
+	case err == nil:
+		return r, nil
+	case isJSON:
+		return *new(R), mismatchedResponse(err)
+	default:
 		return r, undecodableResponse(err)
 	}
-	return r, nil
 }
+
+// jsonResponses decodes the responses of a ServeJSON handler, whose type nothing has checked before the call.
+type jsonResponses[R any] struct{ codec.Decoder[R] }
 
 func undecodableResponse(cause error) error {
 	return &Error{Code: Internal, Message: fmt.Sprintf("cannot decode the response: %v", cause)}

@@ -80,7 +80,12 @@ func newJSONCall(ctx context.Context, net *mosaik.Network, name, request string,
 	if c.responses, err = codec.JSON(splitType(trimStreamPrefix(cfg.Response))); err != nil {
 		return nil, err
 	}
-	cfg.Resolve = func(string) (any, error) { return nil, errors.New("the type of the function has changed") }
+	cfg.Resolve = func(response string) (any, error) {
+		if response == jsonvalue.Type { // a ServeJSON handler serves the function too
+			return codec.JSON(splitType(response))
+		}
+		return nil, errors.New("the type of the function has changed")
+	}
 	if c.caller, err = svc.Caller(cfg); err != nil {
 		return nil, openError(err)
 	}
@@ -89,9 +94,13 @@ func newJSONCall(ctx context.Context, net *mosaik.Network, name, request string,
 
 // run makes the call and yields the responses. It returns the error of the call.
 func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) error {
-	decode := func(body []byte, _ any) bool {
+	decode := func(body []byte, types any) bool {
+		responses, ok := types.(codec.Codec[json.RawMessage])
+		if !ok {
+			responses = c.responses
+		}
 		var text json.RawMessage
-		err := c.responses.Decode(body, &text)
+		err := responses.Decode(body, &text)
 		return yield(string(text), err) && err == nil
 	}
 	if c.stream {
@@ -99,7 +108,7 @@ func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) erro
 	}
 	a, err := c.caller.Call(ctx, c.request)
 	if err == nil {
-		decode(a.Body, nil)
+		decode(a.Body, a.Types)
 	}
 	return err
 }

@@ -14,8 +14,9 @@ import (
 )
 
 // ServeJSON is like [Serve] for a function whose request and response are any JSON. It accepts callers of all types. It
-// converts the request of a typed caller to JSON as codec.JSON does, and the response to that caller's type as
-// codec.LenientJSON does. If the response does not fit, the caller receives an error with the code [Internal].
+// converts the request of a typed caller to JSON as codec.BareJSON does. That caller reads the response as
+// codec.JSONDecoder does, so also by its json tags. If the response does not fit, the caller receives an error with the
+// code [Internal].
 //
 // A function that passes calls on to other processes can report two further outcomes, by returning one of these errors
 // itself, not an error that wraps it:
@@ -68,7 +69,7 @@ func unknownOutcome(ctx context.Context) *wire.Failure {
 	return &wire.Failure{Code: uint64(code), Detail: wire.DetailUnknown, Text: "the process that received the call has not responded"}
 }
 
-// callerTypes converts between JSON and the types of one caller.
+// callerTypes converts between JSON and the types of one caller. The response remains JSON, except for a caller of v0.14.
 type callerTypes struct {
 	request, response codec.Codec[json.RawMessage]
 }
@@ -80,7 +81,7 @@ func resolveJSON(request, response string) (any, error) {
 	}
 	var t callerTypes
 	var err error
-	if t.request, err = codec.JSON(splitType(request)); err != nil {
+	if t.request, err = codec.BareJSON(splitType(request)); err != nil {
 		return nil, fmt.Errorf("the request: %w", err)
 	}
 	if t.response, err = codec.LenientJSON(splitType(response)); err != nil {
@@ -96,7 +97,11 @@ func (t *callerTypes) encodeResponse(response string) ([]byte, error) {
 	}
 	body, err := encodeResponse(t.response, (*json.RawMessage)(&text))
 	if _, tooLarge := err.(*Error); err != nil && !tooLarge {
-		return nil, Errorf(Internal, "the response does not match the caller's type: %v", err)
+		return nil, mismatchedResponse(err)
 	}
 	return body, err
+}
+
+func mismatchedResponse(cause error) error {
+	return Errorf(Internal, "the response does not match the caller's type: %v", cause)
 }

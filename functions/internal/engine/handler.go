@@ -30,7 +30,7 @@ type HandlerConfig struct {
 	Queue             int    // maximum number of queued calls
 	Policy            admission.Policy
 	Stream            bool // the function responds with a stream of items
-	AnyResponse       bool // Serve encodes each response in the type that its caller expects
+	AnyResponse       bool // Serve can encode a response in any type that was passed to Resolve
 
 	// Resolve returns the decoder for requests of a caller's type. It fails if the caller's types are incompatible with
 	// the function's types. It must be safe for concurrent use.
@@ -40,12 +40,22 @@ type HandlerConfig struct {
 	Serve func(ctx context.Context, c *Call) ([]byte, *wire.Failure)
 }
 
-// responseFor returns the type of the responses to a caller that expects the type wanted.
-func (c *HandlerConfig) responseFor(wanted string) string {
-	if c.AnyResponse {
-		return wanted
+// versionDecodesAny is the first protocol version whose callers decode the own response type of a handler with AnyResponse. They do
+// that better than the handler could, because they have the Go type.
+const versionDecodesAny = 19
+
+// bind returns the result of Resolve and the type of the responses, for a caller that expects the type wanted. version is the latest
+// protocol version of its node.
+func (c *HandlerConfig) bind(request, wanted string, version uint8) (types any, response string, err error) {
+	types, err = c.Resolve(request, wanted)
+	switch {
+	case err != nil || !c.AnyResponse || wanted == c.Response:
+		return types, c.Response, err
+	case version < versionDecodesAny:
+		return types, wanted, nil
 	}
-	return c.Response
+	types, err = c.Resolve(request, c.Response)
+	return types, c.Response, err
 }
 
 // maxRejected is the maximum number of callers whose rejection a handler remembers.

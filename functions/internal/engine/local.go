@@ -21,15 +21,15 @@ func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request 
 		timeout = max(1, time.Until(deadline))
 	}
 	p.binding = &clientBinding{}
-	if response := h.cfg.responseFor(c.cfg.Response); response != c.cfg.Response {
+	types, response, err := h.cfg.bind(c.cfg.Request, c.cfg.Response, versionDecodesAny)
+	if response != c.cfg.Response {
 		p.binding.response = response
 	}
-	r := &Call{port: &localPort{p: p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
+	r := &Call{port: &localPort{p: p}, caller: s.self, body: request, size: len(request), handler: h, types: types, nested: CallOf(ctx) != nil}
 	r.nested = r.nested || s.node.Draining() && node.IsWork(ctx)
 	r.setTraceParent(s.node.Tracer.Parent(ctx), s)
 	r.initContext(timeout)
-	var err error
-	if r.types, err = h.cfg.Resolve(c.cfg.Request, c.cfg.Response); err != nil {
+	if err != nil {
 		r.reject(wire.Refused, link.CodeFunctionSchemaMismatch, err.Error())
 	} else {
 		h.dispatch(r)
