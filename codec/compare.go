@@ -90,11 +90,17 @@ func (c *Comparison) Unread() []string {
 // be lost, or an [ErrMalformed].
 //
 // Check uses constant memory and is faster than Decode.
-func (c *Comparison) Check(value []byte) error {
+func (c *Comparison) Check(value []byte) error { return c.check(reader{buf: value}) }
+
+// CheckData is like Check, but accepts a nil pointer that the reader's type reads as zero.
+func (c *Comparison) CheckData(value []byte) error {
+	return c.check(reader{buf: value, allowNil: true})
+}
+
+func (c *Comparison) check(r reader) error {
 	if !c.NeedsCheck() {
 		return nil
 	}
-	r := reader{buf: value}
 	_, err := r.skip(c.root, MaxDepth)
 	if err = r.finish(err); err != nil {
 		return r.wrapError("value of the writer's type", err)

@@ -124,7 +124,9 @@ func (r *OnceReader[T]) Wait(ctx context.Context) (v T, err error) {
 		committed := r.When().group.Committed()
 		row, err := r.local.Cell(ctx)
 		if row != nil {
-			err = row.Decode(nil, nil, &v)
+			if err = r.local.Base().ConfirmSchema(ctx); err == nil {
+				err = row.Decode(nil, nil, &v)
+			}
 			return v, err
 		}
 		if err == nil {

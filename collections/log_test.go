@@ -402,10 +402,7 @@ func TestLogMerge(t *testing.T) {
 }
 
 // narrowPayment is a version of payment that cannot hold every amount.
-type narrowPayment struct {
-	N     int8
-	Added bool
-}
+type narrowPayment struct{ N int8 }
 
 func TestLogTypeEvolution(t *testing.T) {
 	t.Parallel()
@@ -414,7 +411,7 @@ func TestLogTypeEvolution(t *testing.T) {
 		wide := openPayments(t, net.Node(1))
 		must(wide.Append(t.Context(), payment{N: 1}, payment{N: 1000}))
 		l := mustOpen[*collections.Log[narrowPayment]](t)(collections.NewLog[narrowPayment](net.Node(2), "payments"))
-		must(l.Append(t.Context(), narrowPayment{3, true}))
+		must(l.Append(t.Context(), narrowPayment{3}))
 		checkNoError(t, server.Strong(t.Context()))
 		must(server.Append(t.Context(), `{"N": 4}`))
 		var got []string
@@ -424,7 +421,7 @@ func TestLogTypeEvolution(t *testing.T) {
 		for item := range server.Read(t.Context(), collections.AtOffset(2), collections.AtOffset(4)) {
 			got = append(got, string(item.Value))
 		}
-		want := []string{"1 {1 false} false", "2 {0 false} true", "3 {3 true} false", "4 {4 false} false", `{"Account":"","N":1000,"Pad":""}`, `{"N":3,"Added":true}`}
+		want := []string{"1 {1} false", "2 {0} true", "3 {3} false", "4 {4} false", `{"Account":"","N":1000,"Pad":""}`, `{"N":3}`}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -199,7 +199,8 @@ func (m *Map[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 // Import adds the elements written by Export, and replaces elements with the same key. The header and trailer lines are
 // optional, but a header requires a trailer. Import reads all of r before it writes: if a line is invalid or the input
 // is truncated, nothing is written and the error wraps [ErrNotApplied]. Expired elements are skipped. The elements are
-// written in batches, like [Map.PutAll]. Outcome.Value is the number of new elements.
+// written in batches, like [Map.PutAll]. Outcome.Value is the number of new elements. Import fails rather than drop the data
+// in a field that V lacks.
 //
 // A large input is held in an encrypted file in $MOSAIK_TMPDIR or else in [os.TempDir]. It is held in memory if that directory is
 // not writable or almost full, or if ctx makes the write idempotent.

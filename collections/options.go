@@ -26,8 +26,8 @@ var (
 	ErrClosed = groups.ErrClosed
 
 	// ErrTypeMismatch reports that the handle's key or value type is incompatible with the collection. The error names
-	// both types. Adding or removing struct fields is compatible; see docs/guide/types.md. A write also fails with it if it
-	// would lose fields that the handle's type lacks, and a read if the type cannot hold an element.
+	// both types, or the fields. Adding or removing struct fields is compatible, but doing both at once is not; see docs/guide/types.md.
+	// A write also fails with it if it would lose fields that the handle's type lacks, and a read if the type cannot hold an element.
 	ErrTypeMismatch = fault.ErrTypeMismatch
 )
 

@@ -483,12 +483,12 @@ func TestJSONKeyAfterSnapshot(t *testing.T) {
 	})
 }
 
-// A program whose type has lost a field can import an export that contains the field.
+// A program whose type has lost a field can import an export that contains the field, if the field is zero.
 func TestImportOfOldValues(t *testing.T) {
 	t.Parallel()
 	type before = priceNew
 	type after = priceOld
-	withTwoVersions(t, before{1, "x"}, after{2}, func(t *testing.T, _ *collections.Map[string, before], new *collections.Map[string, after]) {
+	withTwoVersions(t, before{1, ""}, after{2}, func(t *testing.T, _ *collections.Map[string, before], new *collections.Map[string, after]) {
 		var file bytes.Buffer
 		if err := new.Export(t.Context(), &file); err != nil {
 			t.Fatal(err)

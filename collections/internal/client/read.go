@@ -58,7 +58,11 @@ func (cl *Client) Fetch(ctx context.Context, q RowQuery) (*Fetched, error) {
 	} else if err != nil {
 		return new(Fetched), fault.NotApplied(err)
 	}
-	if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+	err = cl.Perform(ctx, x, exchange.ModeOf(x.Stale))
+	if err == nil && x.Found {
+		err = cl.Prepare(ctx) // the collection may have had no types before the read
+	}
+	if err != nil {
 		return new(Fetched), err
 	}
 	return &Fetched{cl.NewRow(x.Row.Key, x.Row.Priority, x.Row.Value.Data, x.Type), x.Row, x.Found, x.Version}, nil

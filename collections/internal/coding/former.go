@@ -32,10 +32,10 @@ func (t *Types) adoptFormer(s *replica.Schema) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer t.examined.Store(new(version))
-	if t.Pinned.Load() || t.CheckSchema(s) == nil {
+	c := t.Current.Load()
+	if t.Pinned.Load() || s.CheckTypes(c.Row) == nil {
 		return
 	}
-	c := t.Current.Load()
 	key, value := formerCoder(t.key, s.Key), c.Value
 	if !HasJSONValues(s) {
 		value = formerCoder(t.Value, s.Types...)

@@ -403,13 +403,17 @@ func (t *Types) Digest() uint64 {
 	return 0
 }
 
-// CheckSchema returns an error if these types are incompatible with the schema.
+// CheckSchema returns an error if these types are incompatible with the schema, or may rename one of its fields.
 func (t *Types) CheckSchema(s *replica.Schema) error {
 	c := t.Current.Load()
 	if c == nil {
 		return nil
 	}
-	if err := s.CheckTypes(c.Row); err != nil {
+	err := s.CheckTypes(c.Row)
+	if err == nil {
+		err = s.CheckRenames(c.Row)
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err)
 	}
 	return c.checkConversion(s)

@@ -207,11 +207,10 @@ func (c *Collection) EnsureDeclared(ctx context.Context) error {
 	if err := c.Backend.PrepareUndeclared(ctx); err != nil {
 		return err
 	}
-	schema := c.Backend.Schema()
-	if err := c.Types.CheckSchema(&schema); err != nil {
-		return fault.NotApplied(err)
+	if err := c.ConfirmSchema(ctx); err != nil {
+		return fault.AsNotApplied(err)
 	}
-	if !schema.Knows(c.Types.Digest()) {
+	if !new(c.Backend.Schema()).Knows(c.Types.Digest()) {
 		return c.Backend.Declare(ctx)
 	}
 	c.Declared.Store(true)
@@ -219,14 +218,17 @@ func (c *Collection) EnsureDeclared(ctx context.Context) error {
 }
 
 // SendDeclare executes a Declare with the handle's types. If they are incompatible with the schema, it fails and the
-// other nodes log the mismatch. refreshSchema is called once the command is applied.
+// other nodes log the mismatch. It sends nothing for a type that may rename a field. refreshSchema is called once the command is applied.
 func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context.Context) error) error {
 	own := c.Types.Current.Load()
 	if own == nil {
 		return fault.NotApplied(coding.ErrUndeclared)
 	}
-	d := new(c.Backend.Schema()).Declaration(own.Row, c.Capacity, c.Kind.MergesValues())
-	cmd := replica.Command{Do: d.Ops}
+	schema := c.Backend.Schema()
+	if err := c.Types.CheckSchema(&schema); errors.Is(err, replica.ErrMayRename) { // the replicas would accept the type
+		return fault.NotApplied(err)
+	}
+	cmd := replica.Command{Do: schema.Declaration(own.Row, c.Capacity, c.Kind.MergesValues())}
 	if c.createsStandardJSON(own.Row) {
 		cmd.Do = replica.StandardJSONOps(own.Row, c.Capacity)
 	}
@@ -256,11 +258,6 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 		return fault.NotApplied(cmp.Or(err, fault.ErrTypeMismatch))
 	case replica.TooManyTypes:
 		return fault.NotApplied(coding.ErrTooManyTypes)
-	}
-	mayRename := len(d.Removed) > 0 && len(d.Added) > 0
-	if mayRename && c.Local.warnedOfType.Swap(own.Digest) != own.Digest {
-		c.NewLogger().Warn("the value type removes fields and adds others, which are zero in the stored values; "+
-			"if a field or an embedded struct was renamed, keep its old name with the tag `mosaik:\"OldName\"`", "removed", d.Removed, "added", d.Added)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/input"
@@ -375,7 +376,7 @@ func (jc *jsonConverter) op(k Kind, e *exportElement) (op replica.Op, err error)
 }
 
 // convert encodes a value that was exported with another version of the value type. If no version matches, it returns
-// cause, the error from encoding the value as typ.
+// cause, the error from encoding the value as typ. It fails if the value has data that typ cannot hold.
 func (jc *jsonConverter) convert(text json.RawMessage, typ string, cause error) (replica.Text, error) {
 	for _, other := range jc.otherTypes {
 		b, err := jc.encode(other, text, false)
@@ -388,9 +389,18 @@ func (jc *jsonConverter) convert(text json.RawMessage, typ string, cause error) 
 		if err != nil || format != own {
 			continue
 		}
-		if as, err := c.Append(nil, []byte(b)); err == nil {
+		as, err := c.Append(nil, []byte(b))
+		if err != nil {
+			continue
+		}
+		comparison, err := codec.Compare(from, to)
+		if err == nil {
+			err = comparison.CheckData([]byte(b))
+		}
+		if err == nil {
 			return replica.Text(as), nil
 		}
+		cause = fault.FieldLoss(fmt.Errorf("%w; import with a type that has the field, or remove the field from the input", err))
 	}
 	return "", cause
 }

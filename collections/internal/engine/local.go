@@ -41,8 +41,6 @@ type Local struct {
 	HeldLocks, WaitingCalls metric.Number
 	// runningTurns has a key for each turn between BeginTurn and EndTurn.
 	runningTurns sync.Map
-	// warnedOfType is the digest of the latest declaration with a warning, which concurrent first writes must not repeat.
-	warnedOfType atomic.Uint64
 }
 
 // init sets the constant fields for a new handle. A replica handle uses it only if it is the node's first.

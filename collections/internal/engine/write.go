@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
@@ -385,3 +386,15 @@ func (c *Collection) withCheckedAdds(ops []replica.Op) []replica.Op {
 
 // CheckSchema returns an error if the handle's types are incompatible with the collection.
 func (c *Collection) CheckSchema() error { return c.Types.CheckSchema(new(c.Backend.Schema())) }
+
+// ConfirmSchema is like CheckSchema for a handle whose state may be stale. Before it rejects a type that may rename a field, it waits
+// for the current schema, which can have a type that permits the change.
+func (c *Collection) ConfirmSchema(ctx context.Context) error {
+	if err := c.CheckSchema(); !errors.Is(err, replica.ErrMayRename) {
+		return err
+	}
+	if err := c.Backend.Strong(ctx); err != nil {
+		return err
+	}
+	return c.CheckSchema()
+}

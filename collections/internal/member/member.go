@@ -112,7 +112,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	c.Tasks.Go(func() {
 		err := c.group.When().Online(c.Lifetime)
 		if err == nil {
-			err = c.CheckSchema()
+			err = c.ConfirmSchema(c.Lifetime)
 		}
 		if errors.Is(err, fault.ErrTypeMismatch) {
 			logger.Warn("this program cannot use the collection", "err", err)

@@ -130,11 +130,11 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 }
 
 // Prepare implements eventlog.Role.
-func (c *member) Prepare(context.Context) error {
+func (c *member) Prepare(ctx context.Context) error {
 	if c.Declared.Load() {
 		return nil
 	}
-	return c.CheckSchema()
+	return c.ConfirmSchema(ctx)
 }
 
 // Policy implements Handle.

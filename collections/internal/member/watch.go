@@ -41,11 +41,13 @@ func (c *replicaView) watch(ctx context.Context, filter replica.KeyFilter, from 
 	if err == nil && (!reached || engine.WantsReady(ctx)) {
 		err = c.group.When().Online(ctx)
 	}
-	if err != nil {
-		return
+	if err == nil {
+		err = c.ConfirmSchema(ctx)
 	}
-	if err := c.CheckSchema(); err != nil {
+	if errors.Is(err, fault.ErrTypeMismatch) {
 		c.WarnWatchEnded(err)
+	}
+	if err != nil {
 		return
 	}
 	caughtUp := func(groups.Index) bool { return true }

@@ -110,7 +110,7 @@ func TestFieldLossInSlices(t *testing.T) {
 		}
 	)
 	put := Op{Act: Put}
-	changed, grown := short{[]typeAB{{1, 1}, {2, 9}}}, short{[]typeAB{{1, 1}, {2, 9}, {3, 1}}}
+	shrunk, grown := short{[]typeAB{{1, 1}}}, short{[]typeAB{{1, 1}, {2, 9}, {3, 1}}}
 	for name, c := range map[string]struct {
 		declarations []func(versionedReplica)
 		rejected     bool
@@ -128,7 +128,7 @@ func TestFieldLossInSlices(t *testing.T) {
 		if err := v.FieldLoss(cmd); (err != nil) != c.rejected {
 			t.Errorf("%s: got %v", name, err)
 		}
-		cmd.Do = append(commandOf(t, changed, put).Do, cmd.Do...)
+		cmd.Do = append(commandOf(t, shrunk, put).Do, cmd.Do...)
 		if err := v.FieldLoss(cmd); err != nil {
 			t.Errorf("%s: each of two writes can be matched with its predecessor, but got %v", name, err)
 		}

@@ -72,27 +72,18 @@ func declareOps(row RowType, capacity uint64, values ...string) (ops []Op) {
 	return ops
 }
 
-// Declaration describes the addition of a program's types to a schema.
-type Declaration struct {
-	Ops []Op
-	// Removed and Added are the fields by which the value type differs from the latest one.
-	Removed, Added []string
-}
-
-// Declaration returns the declaration of t. merges is set if writes preserve the fields of the values that they replace.
-func (s *Schema) Declaration(t RowType, capacity uint64, merges bool) Declaration {
+// Declaration returns the operations that declare t. merges is set if writes preserve the fields of the values that they replace.
+func (s *Schema) Declaration(t RowType, capacity uint64, merges bool) []Op {
 	isNewVersion := s.Declared() && !s.Knows(t.Digest()) && s.CheckTypes(t) == nil
 	if !isNewVersion {
-		return Declaration{Ops: declareOps(t, capacity, t.Value)}
+		return declareOps(t, capacity, t.Value)
 	}
 	superset, optional := companions(append(slices.Clip(s.Types), t.Value))
 	if !merges {
 		superset = ""
 	}
-	_, latest := SplitType(s.Types[len(s.Types)-1])
-	_, own := SplitType(t.Value)
 	// JSON handles write the last type, so it must not have the removed fields.
-	return Declaration{declareOps(t, capacity, superset, t.Value, optional), unreadFields(latest, own), unreadFields(own, latest)}
+	return declareOps(t, capacity, superset, t.Value, optional)
 }
 
 // Versions describes a schema with several types. It is safe for concurrent use.

@@ -35,17 +35,17 @@ func rowOf(t *typ) replica.RowType {
 	return replica.RowType{Key: "postcard/1 string", Value: replica.TypeString("postcard/1", t.String())}
 }
 
-// open returns false if the type is not new.
+// open returns false if the type is not new. It also declares a type that removes and adds fields, as stored schemas have those.
 func (s store) open(t *typ) (program, bool) {
 	row := rowOf(t)
 	if s.Schema().Knows(row.Digest()) {
 		return program{}, false
 	}
-	d := s.Schema().Declaration(row, 0, true)
+	ops := s.Schema().Declaration(row, 0, true)
 	if !s.declareCompanions {
-		d.Ops = []replica.Op{replica.DeclareOp(row, 0)}
+		ops = []replica.Op{replica.DeclareOp(row, 0)}
 	}
-	s.apply(replica.Command{Do: d.Ops})
+	s.apply(replica.Command{Do: ops})
 	own := must(codec.BareJSON(replica.SplitType(row.Value)))
 	write := func(value any) error {
 		data := must(own.Append(nil, new(json.RawMessage(jsonOf(value)))))

@@ -62,7 +62,7 @@ func TestTypesBeyondLimit(t *testing.T) {
 		open(fmt.Sprint("F", i))
 	}
 	if res := s.Apply(replica.LogPosition{Version: s.Applied().Version + 1, Time: 1},
-		&replica.Command{Do: s.Schema().Declaration(rowOf(version("Last")), 0, true).Ops}); res.Problem != replica.TooManyTypes {
+		&replica.Command{Do: s.Schema().Declaration(rowOf(version("Last")), 0, true)}); res.Problem != replica.TooManyTypes {
 		t.Errorf("a further declaration has the problem %d", res.Problem)
 	}
 

@@ -242,6 +242,8 @@ type write struct {
 	*generator
 	// mayMix permits the write to modify an element and to rearrange its slice. mixed is set if it has done so.
 	mayMix, mixed bool
+	// modified is set if the write may have modified an element of a slice.
+	modified bool
 }
 
 // change returns a changed copy of a value.
@@ -289,7 +291,7 @@ func (w *write) changeSlice(elem *typ, list []any) []any {
 	modifies := w.IntN(2) == 0
 	for i := range list {
 		if modifies && w.IntN(2) == 0 {
-			list[i] = w.change(elem, list[i])
+			list[i], w.modified = w.change(elem, list[i]), true
 		}
 	}
 	if modifies && (!w.mayMix || w.IntN(8) > 0) {
@@ -342,7 +344,7 @@ type program struct {
 }
 
 // outcomes counts the writes of some runs.
-type outcomes struct{ applied, rejected, removedLost int }
+type outcomes struct{ applied, rejectedModifications, rejected, removedLost int }
 
 // writeInTurns returns an error unless each field keeps the last value that a program which knows it has written. The programs must be
 // in the order of their declarations.
@@ -362,7 +364,9 @@ func (g *generator) writeInTurns(programs []program, turns int, count *outcomes)
 		case err == nil:
 			model = next
 			count.applied++
-		case !(isOutdated && w.mixed) && !(isOutdated && strings.Contains(err.Error(), "make that field a pointer")):
+		case isOutdated && w.modified && strings.Contains(err.Error(), "may modify or replace"):
+			count.rejectedModifications++
+		case !isOutdated || !strings.Contains(err.Error(), "make that field a pointer"):
 			return fmt.Errorf("program %d of %v cannot write: %w", i, types, err)
 		default:
 			count.rejected++

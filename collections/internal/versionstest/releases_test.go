@@ -22,7 +22,8 @@ import (
 )
 
 type (
-	withFax struct {
+	withLogins struct{ Logins int }
+	withFax    struct {
 		Logins int
 		Fax    string
 	}
@@ -32,8 +33,9 @@ type (
 	}
 )
 
-func TestReleaseRemovesAndAdds(t *testing.T) {
+func TestProgramsAddDifferentFields(t *testing.T) {
 	simulate(t, "replicas", func(t *testing.T, l *lab) {
+		release[withLogins](l, 0)
 		old, next := release[withFax](l, 0), release[withBlocked](l, 1)
 		must(next.Put(l.ctx, "k", withBlocked{1, true}))
 		check(update(l, old, func(v *withFax) { v.Fax = "555" }))
@@ -44,21 +46,16 @@ func TestReleaseRemovesAndAdds(t *testing.T) {
 		must(release[collections.JSON](l, 2).Put(l.ctx, "k", `{"Logins":3}`)) // writes the latest program's type
 		expect(l, old, withFax{3, "555"})
 		expect(l, next, withBlocked{3, false})
-		if n := l.warnings("collection=m", "removed=[Fax]", "added=[Blocked]", "OldName"); n != 1 {
-			t.Errorf("%d warnings name the fields", n)
-		}
 	})
 	simulate(t, "the first write precedes the replica", func(t *testing.T, l *lab) {
+		release[withLogins](l, 0)
 		old := release[withFax](l, 0)
 		must(old.Put(l.ctx, "k", withFax{1, "555"}))
 		must(must(collections.NewMap[string, withBlocked](l.Node(1), "m")).Put(l.ctx, "k", withBlocked{2, true}))
 		expect(l, old, withFax{2, "555"})
-		if n := l.warnings("removed=[Fax]"); n != 1 {
-			t.Errorf("%d warnings name the fields", n)
-		}
 	})
 	simulate(t, "concurrent clients", func(t *testing.T, l *lab) {
-		base := release[struct{ Logins int }](l, 0)
+		base := release[withLogins](l, 0)
 		a, b := must(collections.NewMapClient[string, withFax](l.Node(1), "m")), must(collections.NewMapClient[string, withBlocked](l.Node(2), "m"))
 		check(errors.Join(a.When().Online(l.ctx), b.When().Online(l.ctx)))
 		var declaring sync.WaitGroup
@@ -95,14 +92,13 @@ func TestEmbeddedStructs(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
 		must(release[embeds](l, 0).Put(l.ctx, "k", embeds{Meta{"ann"}, 5}))
 		expect(l, release[tagged](l, 1), tagged{Metadata{"ann"}, 5})
-		release[renamed](l, 2)
-		if l.warnings("removed=") != 1 || l.warnings("removed=[Meta]", "added=[Metadata]") != 1 {
-			t.Errorf("the log is %s", &l.log)
-		}
+		m := must(collections.NewMap[string, renamed](l.Node(2), "m"))
+		l.expectRejected(second(m.Put(l.ctx, "k", renamed{})), "Metadata", `mosaik:"Meta"`)
 	})
 }
 
 type (
+	onlySKU struct{ SKU string }
 	oldItem struct {
 		SKU   string
 		Count int
@@ -142,19 +138,17 @@ func TestOldReleaseEditsAndAppends(t *testing.T) {
 		keyed := collections.WithIdempotencyKey(l.ctx, "first")
 		must(old.Put(keyed, "k", mixed))
 		must(next.Put(l.ctx, "k", stored))
-		l.expectRejected(update(l, old, func(v *[]oldItem) { *v = mixed }), "Added", "in one write")
-		l.expectRejected(second(client.Put(l.ctx, "k", mixed)), "Added", "in one write")
+		l.expectRejected(update(l, old, func(v *[]oldItem) { *v = mixed }), "Added", "separate writes")
+		l.expectRejected(second(client.Put(l.ctx, "k", mixed)), "Added", "separate writes")
 		if !must(old.Put(keyed, "k", mixed)).Duplicate || must(old.PutIfAbsent(l.ctx, "k", mixed)).OK {
 			t.Error("a write without an effect has changed the entry")
 		}
 		expect(l, next, stored)
 
-		must(old.Put(l.ctx, "k", mixed[:1]))
-		must(old.Put(l.ctx, "k", mixed))
-		expect(l, next, []item[int]{{"tea", 2, 20}, {"milk", 1, 0}})
-		l.expectRejected(second(old.Put(l.ctx, "k", []oldItem{{"milk", 3}, {"tea", 4}})), "Added") // milk would get the field of tea
-		must(old.Put(l.ctx, "k", []oldItem{{"rice", 2}, {"salt", 1}, {"oil", 3}}))
-		expect(l, next, []item[int]{{"rice", 2, 0}, {"salt", 1, 0}, {"oil", 3, 0}})
+		l.expectRejected(second(old.Put(l.ctx, "k", mixed[:1])), "Added")
+		must(old.Put(l.ctx, "k", []oldItem{{"tea", 1}, {"milk", 1}}))
+		must(old.Put(l.ctx, "k", []oldItem{{"tea", 1}, {"milk", 3}}))
+		expect(l, next, []item[int]{{"tea", 1, 20}, {"milk", 3, 0}})
 	})
 	simulate(t, "list", func(t *testing.T, l *lab) {
 		old := must(collections.NewVec[[]oldItem](l.Node(0), "v"))
@@ -179,7 +173,7 @@ func TestOldReleaseEditsAndAppends(t *testing.T) {
 	})
 }
 
-// A new element that shares a unique string with a removed one may be its modification, so the replacement takes two writes.
+// A new element may be the modification of a removed one, so the replacement takes two writes.
 func TestOldReleaseReplacesElement(t *testing.T) {
 	type oldShirt struct{ SKU, Color string }
 	type shirt struct{ SKU, Color, Size string }
@@ -201,7 +195,7 @@ func TestStaleMemberAcceptsWriteWithoutLoss(t *testing.T) {
 		time.Sleep(time.Minute) // until all members vote
 		l.Isolate(1)
 		time.Sleep(5 * time.Second)
-		must(other.Put(l.ctx, "k", []oldItem{{"tea", 2}}))
+		must(other.Put(l.ctx, "k", nil))
 		time.AfterFunc(time.Second, l.Heal)
 		if _, err := old.Put(l.ctx, "k", []oldItem{{"tea", 2}, {"milk", 1}}); err != nil {
 			t.Error(err)
@@ -215,6 +209,7 @@ func TestElementLosesFieldAndGainsBinaryOne(t *testing.T) {
 		ID  F
 	}
 	simulate(t, "", func(t *testing.T, l *lab) {
+		release[[]onlySKU](l, 0)
 		old := release[[]oldItem](l, 0)
 		must(old.Put(l.ctx, "k", []oldItem{{"tea", 1}}))
 		next := release[[]replaced[uid]](l, 1)
@@ -367,6 +362,7 @@ func TestRandomWritesOfReleases(t *testing.T) {
 	}
 	for seed := range tier.Pick(3, 30, 300) {
 		simulate(t, fmt.Sprint(seed), func(t *testing.T, l *lab) {
+			release[struct{ Key string }](l, 0) // each later type only adds fields to this one
 			var programs []program
 			for node, open := range histories[seed%len(histories)] {
 				programs = append(programs, open(l, node))

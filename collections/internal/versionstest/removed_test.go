@@ -20,6 +20,7 @@ func TestRemovedFieldRejectsNoWrite(t *testing.T) {
 	}
 	stored := basket[item[string]]{[]item[string]{{"tea", 1, "gift"}, {"jam", 1, "sale"}}}
 	simulate(t, "beside a new field with binary methods", func(t *testing.T, l *lab) {
+		release[basket[onlySKU]](l, 0)
 		old, m := release[basket[item[string]]](l, 0), release[basket[withID]](l, 1)
 		for _, want := range [][]withID{{{SKU: "tea"}, {SKU: "jam"}, {"egg", someUID}}, {{SKU: "jam"}}, {{"tea", someUID}}} {
 			must(old.Delete(l.ctx, "k"))
@@ -46,9 +47,16 @@ func TestRemovedFieldRejectsNoWrite(t *testing.T) {
 }
 
 type (
+	withName     struct{ Name string }
 	withPassword struct{ Name, Password string }
 	withHash     struct{ Name, Hash string }
 )
+
+// releaseWithPassword declares withName first, so that withHash is accepted as another extension of that type.
+func releaseWithPassword(l *lab) *collections.Map[string, withPassword] {
+	release[withName](l, 0)
+	return release[withPassword](l, 0)
+}
 
 func exportOf[V any](l *lab, m *collections.Map[string, V]) string {
 	check(m.Strong(l.ctx))
@@ -59,7 +67,7 @@ func exportOf[V any](l *lab, m *collections.Map[string, V]) string {
 
 func TestReplacedField(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
-		old := release[withPassword](l, 0)
+		old := releaseWithPassword(l)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 		m := release[withHash](l, 1)
 		must(m.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
@@ -71,7 +79,7 @@ func TestReplacedField(t *testing.T) {
 				t.Errorf("an export lacks the field of one program: %s", text)
 			}
 		}
-		must(m.Import(l.ctx, strings.NewReader(exportOf(l, m))))
+		l.expectRejected(second(m.Import(l.ctx, strings.NewReader(exportOf(l, m)))), "Password")
 
 		// This is the manual's way to erase the field.
 		must(old.Put(l.ctx, "not rewritten", withPassword{"Bob", "secret"}))
@@ -85,12 +93,13 @@ func TestReplacedField(t *testing.T) {
 			t.Errorf("after the erasure, a script exports %s", text)
 		}
 		expect(l, script, `{"Hash":"2bb8","Password":"","Name":"Ann"}`)
+		must(m.Import(l.ctx, strings.NewReader(exportOf(l, script))))
 	})
 }
 
 func TestFieldAfterRollback(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
-		old := release[withPassword](l, 0)
+		old := releaseWithPassword(l)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "first"}))
 		next := release[withHash](l, 1)
 		must(next.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
@@ -106,7 +115,7 @@ func TestFieldAfterRollback(t *testing.T) {
 func TestFieldsOfProgramsSideBySide(t *testing.T) {
 	type withZone struct{ Name, Password, Zone string }
 	simulate(t, "", func(t *testing.T, l *lab) {
-		must(release[withPassword](l, 0).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		must(releaseWithPassword(l).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 		must(release[withHash](l, 1).Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
 		check(update(l, release[withZone](l, 0), func(v *withZone) { v.Zone = "north" }))
 		script := release[collections.JSON](l, 2)
@@ -144,7 +153,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 	}
 	for name, write := range writes {
 		simulate(t, name+" with a removed field", func(t *testing.T, l *lab) {
-			old := release[withPassword](l, 0)
+			old := releaseWithPassword(l)
 			must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 			next := release[withHash](l, 1)
 			c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
@@ -156,7 +165,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
 		simulate(t, name+" with a later field", func(t *testing.T, l *lab) {
-			old := release[withPassword](l, 0)
+			old := releaseWithPassword(l)
 			c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
 			must(c.Put(l.ctx, "k", `{"Name":"Ann","Password":"secret"}`)) // from now on, the client writes this type
 			next := release[withHash](l, 1)
@@ -168,7 +177,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 	}
 	simulate(t, "with a later field and without a removed one", func(t *testing.T, l *lab) { // as a server of v0.13 returns it
 		type withZone struct{ Name, Hash, Zone string }
-		old := release[withPassword](l, 0)
+		old := releaseWithPassword(l)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 		release[withHash](l, 1)
 		c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
@@ -179,7 +188,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 		expect(l, old, withPassword{"Anne", "secret"})
 	})
 	simulate(t, "after another program's change", func(t *testing.T, l *lab) {
-		old := release[withPassword](l, 0)
+		old := releaseWithPassword(l)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 		release[withHash](l, 1)
 		c, keyed := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m")), collections.WithIdempotencyKey(l.ctx, "rename")
@@ -192,6 +201,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 		expect(l, old, withPassword{"Anne", "changed"})
 	})
 	simulate(t, "list", func(t *testing.T, l *lab) {
+		must(must(collections.NewVec[withName](l.Node(0), "v")).Clear(l.ctx)) // see releaseWithPassword
 		old := must(collections.NewVec[withPassword](l.Node(0), "v"))
 		must(old.PushBack(l.ctx, withPassword{"Ann", "secret"}))
 		must(must(collections.NewVec[withHash](l.Node(1), "v")).PushBack(l.ctx, withHash{}))
@@ -217,7 +227,7 @@ func TestJSONHandleCopiesEntry(t *testing.T) {
 		"client":  func(l *lab) writer { return must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m")) },
 	} {
 		simulate(t, name, func(t *testing.T, l *lab) {
-			old := release[withPassword](l, 0)
+			old := releaseWithPassword(l)
 			must(old.Put(l.ctx, "other", withPassword{"Bob", "his own"}))
 			next, script := release[withHash](l, 1), open(l)
 			const ann = `{"Hash":"2bb8","Password":"secret","Name":"Ann"}`
@@ -236,7 +246,7 @@ func TestJSONHandleCopiesEntry(t *testing.T) {
 	}
 	simulate(t, "a transaction fails", func(t *testing.T, l *lab) {
 		const ann = `{"Name":"Ann","Password":"secret"}`
-		must(release[withPassword](l, 0).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		must(releaseWithPassword(l).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
 		must(release[withHash](l, 1).Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
 		l.expectRejected(second(release[collections.JSON](l, 2).Tx(l.ctx, func(tx *collections.Tx[string, collections.JSON]) error {
 			tx.Put("new", ann)
