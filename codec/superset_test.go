@@ -66,15 +66,15 @@ func TestMergerCheck(t *testing.T) {
 		{"edit beside duplicates", named, `[{"Name":"a"},{"Name":"a","N":1},{"Name":"b","N":1},{"Name":"c"}]`, true},
 		{"edit without unknown fields", numbered, `[{"ID":1},{"ID":2,"N":1},{"ID":3}]`, false},
 		{"remove, edit and append", `[{"ID":1,"N":1,"New":true},{"ID":2,"N":2}]`, `[{"ID":2,"N":1},{"ID":3,"N":2}]`, true},
-		{"increment in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":2,"Name":"a"},{"ID":3,"Name":"b"}]`, false},
-		{"exchange names in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":1,"Name":"b"},{"ID":2,"Name":"a"}]`, false},
+		{"increment in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":2,"Name":"a"},{"ID":3,"Name":"b"}]`, true},
+		{"exchange names in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":1,"Name":"b"},{"ID":2,"Name":"a"}]`, true},
 		{"edit, remove and append", `[{"ID":1},{"ID":2,"New":true},{"ID":3}]`, `[{"ID":2,"N":1},{"ID":3},{"ID":4}]`, true},
-		{"edit and sort with equal unknown fields", `[{"ID":1,"New":true},{"ID":2,"New":true}]`, `[{"ID":2,"N":2},{"ID":1,"N":1}]`, false},
+		{"edit and sort with equal unknown fields", `[{"ID":1,"New":true},{"ID":2,"New":true}]`, `[{"ID":2,"N":2},{"ID":1,"N":1}]`, true},
 		{"replace without unknown fields", `[{"ID":1,"Name":"a"},{"ID":2,"New":true}]`, `[{"ID":2},{"ID":3,"Name":"a"}]`, false},
 		{"replace with the same name", `[{"ID":1,"Name":"a","New":true},{"ID":2}]`, `[{"ID":2},{"ID":3,"Name":"a"}]`, true},
-		{"replace all", numbered, `[{"ID":7}]`, false},
+		{"replace all", numbered, `[{"ID":7}]`, true},
 		{"slide over categories", `[{"Name":"a","N":1,"New":true},{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5}]`,
-			`[{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5},{"Name":"a","N":6}]`, false},
+			`[{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5},{"Name":"a","N":6}]`, true},
 	} {
 		if err := checkMerge(t, source, target, c.value, c.old); errors.Is(err, codec.ErrLoss) != c.loses {
 			t.Errorf("%s: Check returns %v", c.name, err)
@@ -86,7 +86,8 @@ func TestMergerCheckOfNestedSlices(t *testing.T) {
 	const source, target = "[]{ID u32, Parts []{ID u32, N u32}}", "[]{ID u32, Parts []{ID u32, N u32, New bool}}"
 	const old = `[{"ID":1,"Parts":[{"ID":1,"New":true},{"ID":2}]}]`
 	for value, loses := range map[string]bool{
-		`[{"ID":1,"Parts":[{"ID":2}]},{"ID":2}]`:                         false, // the write removes the part with the unknown field
+		`[{"ID":2},{"ID":1,"Parts":[{"ID":1},{"ID":2}]}]`:                false,
+		`[{"ID":1,"Parts":[{"ID":2}]},{"ID":2}]`:                         true, // the removal of a part modifies the outer element
 		`[{"ID":1,"Parts":[{"ID":1}]},{"ID":2}]`:                         true,
 		`[{"ID":1,"Parts":[{"ID":1,"N":1},{"ID":3},{"ID":2}]},{"ID":2}]`: true,
 	} {
