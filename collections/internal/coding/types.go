@@ -438,7 +438,8 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 		return
 	}
 	defer t.adoptVersions(s.Versions()) // it needs the codecs first
-	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}
+	values := s.ValueTypes()
+	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: values[len(values)-1]}
 	if c := t.Current.Load(); c != nil && c.Row == latest {
 		return
 	}

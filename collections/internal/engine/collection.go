@@ -229,8 +229,11 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 		return fault.NotApplied(err)
 	}
 	cmd := replica.Command{Do: schema.Declaration(own.Row, c.Capacity, c.Kind.MergesValues())}
-	if c.createsStandardJSON(own.Row) {
+	switch createsJSON := own.Row.Value == jsonvalue.Type && !new(c.Backend.Schema()).Declared(); {
+	case createsJSON && c.Local.Node.Agent.AllPeersSupport(versionStandardJSON):
 		cmd.Do = replica.StandardJSONOps(own.Row, c.Capacity)
+	case createsJSON && c.Types.DeclaresJSON:
+		return fault.NotApplied(errJSONBesidePrevious)
 	}
 	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
@@ -265,12 +268,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 // versionStandardJSON is the first protocol version whose typed handles can use a collection with replica.StandardJSONOps.
 const versionStandardJSON = 19
 
-// createsStandardJSON reports whether the declaration of row creates JSON values that follow encoding/json. Unless the program asks
-// for that, it does not while the network has a node of v0.14.
-func (c *Collection) createsStandardJSON(row replica.RowType) bool {
-	createsJSON := row.Value == jsonvalue.Type && !new(c.Backend.Schema()).Declared()
-	return createsJSON && (c.Types.DeclaresJSON || c.Local.Node.Agent.AllPeersSupport(versionStandardJSON))
-}
+var errJSONBesidePrevious = errors.New("the option JSONValues cannot create a collection while a node runs v0.14; upgrade all nodes")
 
 // TimeOrZero converts Unix nanoseconds to a time in UTC. It converts zero to the zero time.
 func TimeOrZero(nanos int64) time.Time {

@@ -176,6 +176,11 @@ func TestJSONValuesOption(t *testing.T) {
 	simulate(t, "creates JSON values", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
 		addPrevious(ctx, net)
 		m := must(collections.NewMap[string, user](net.Node(0), "m", collections.JSONValues()))
+		if _, err := m.Put(ctx, "k", ann); !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "upgrade all nodes") {
+			t.Errorf("beside v0.14: %v", err)
+		}
+		net.Close(3)
+		time.Sleep(time.Minute)
 		must(m.Put(ctx, "k", ann))
 		var backup bytes.Buffer
 		must(m.Backup(ctx, &backup))
@@ -252,6 +257,14 @@ func TestTypesThatWouldMisread(t *testing.T) {
 		At   time.Time
 		Peer netip.Addr `json:"peer,omitempty"`
 	}]())
+}
+
+// Two programs can create a collection at the same time, of which only one has discovered a node of v0.14.
+func TestLateMarkHasNoEffect(t *testing.T) {
+	s := &replica.Schema{Types: []string{jsonvalue.Type, string(replica.StandardJSONOps(replica.RowType{}, 0)[0].Value)}}
+	if s.StandardJSON() || !coding.HasJSONValues(s) || !slices.Equal(s.ValueTypes(), []string{jsonvalue.Type}) {
+		t.Errorf("the values have the types %v", s.ValueTypes())
+	}
 }
 
 // The replicas of v0.14 check the declaration with this comparison.

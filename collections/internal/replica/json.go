@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
@@ -17,16 +18,16 @@ const standardJSONMark = jsonvalue.Codec + " ?" + jsonvalue.Description
 // StandardJSON reports whether the collection was created with [StandardJSONOps].
 func (s *Schema) StandardJSON() bool { return s.Declared() && s.Types[0] == standardJSONMark }
 
-// StandardJSONOps returns the declaration of t, which must have JSON values, for a new collection. If the collection has types by
-// the time it is applied, it is an ordinary declaration.
+// StandardJSONOps returns the declaration of t, which must have JSON values, for a new collection. If another declaration precedes
+// it, the mark is not the first type and has no effect.
 func StandardJSONOps(t RowType, capacity uint64) []Op {
 	return declareOps(t, capacity, standardJSONMark, t.Value)
 }
 
 // ValueTypes returns the types that values can have.
 func (s *Schema) ValueTypes() []string {
-	if s.StandardJSON() {
-		return s.Types[1:]
+	if i := slices.Index(s.Types, standardJSONMark); i >= 0 && len(s.Types) == 2 {
+		return s.Types[1-i : 2-i]
 	}
 	return s.Types
 }

@@ -51,9 +51,6 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 // declare adds the types of a program if they are compatible.
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := op.rowType()
-	if t.Value == standardJSONMark && s.Declared() { // the next operation declares the type
-		return None
-	}
 	if !s.Declared() {
 		s.Key = t.Key
 		s.Priority = t.Priority

@@ -3,8 +3,9 @@
 //   - A mosaik tag names or excludes a field, and takes precedence over the name in its json tag.
 //   - A struct that has binary methods, but neither JSON nor text methods, is the Base64 of their output.
 //   - An integer field accepts a whole number with an exponent, which is how JavaScript programs send one beyond 2^53.
-//   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for invalid
-//     UTF-8, for an array of another length, and for a top-level object that has none of the struct's fields.
+//   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for two
+//     fields with one name, for fields beside an embedded type with JSON methods, for invalid UTF-8, for an array of another
+//     length, and for a top-level object that has none of the fields of a struct that always writes one.
 package gojson
 
 import (
@@ -12,10 +13,13 @@ import (
 	jsonv1 "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"math/big"
 	"reflect"
 	"regexp"
+	"slices"
+	"strings"
 	"sync"
 )
 
@@ -35,7 +39,7 @@ type Converter struct {
 	// standIn is the type that package json receives; see standIns.
 	standIn reflect.Type
 	options json.Options
-	// object is the struct that the type is or points to, or nil if there is none or if it converts itself.
+	// object is the struct that the type is or points to, or nil if an object need not have any of its fields.
 	object reflect.Type
 }
 
@@ -58,6 +62,9 @@ func For(t reflect.Type) (*Converter, error) {
 	}
 	if object := pointee(t); object.Kind() == reflect.Struct && !ConvertsItself(object) && !isBinary(object) {
 		c.object = object
+		if mayBeEmpty(object) { // an update can then leave only unknown members
+			c.object, c.Plain = nil, false
+		}
 	}
 	converters.Store(t, c)
 	return c, nil
@@ -80,8 +87,11 @@ func (c *Converter) Unmarshal(text []byte, v any) error {
 		value.Elem().SetZero()
 		err = json.Unmarshal(stringOrExponent.ReplaceAllFunc(text, expandExponent), as(c.standIn, v), c.options)
 	}
-	if err != nil || c.object == nil {
-		return err
+	if err != nil {
+		return c.locate(text, err)
+	}
+	if c.object == nil {
+		return nil
 	}
 	for value.Kind() == reflect.Pointer && !value.IsNil() {
 		value = value.Elem()
@@ -90,6 +100,15 @@ func (c *Converter) Unmarshal(text []byte, v any) error {
 		return fmt.Errorf("the object has none of the fields of %v", c.object)
 	}
 	return nil
+}
+
+// locate adds the field to an error of Unmarshal. The errors of encoding/json lack it if they come from a method.
+func (c *Converter) locate(text []byte, err error) error {
+	again := json.Unmarshal(text, reflect.New(c.standIn).Interface(), c.options, jsonv1.ReportErrorsWithLegacySemantics(false))
+	if e, ok := errors.AsType[*json.SemanticError](again); ok && e.JSONPointer != "" {
+		return fmt.Errorf("field %s: %w", strings.Join(slices.Collect(e.JSONPointer.Tokens()), "."), err)
+	}
+	return err
 }
 
 // stringOrExponent matches a string, or a number in canonical form whose exponent is small enough for a 64-bit integer.

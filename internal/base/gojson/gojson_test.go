@@ -81,6 +81,31 @@ func unmarshal[T any](text string) error {
 	return c.Unmarshal([]byte(text), new(T))
 }
 
+// account has methods that would ignore its mosaik tag.
+type account struct {
+	Hash string `mosaik:"-"`
+}
+
+func (a account) MarshalJSON() ([]byte, error) { return json.Marshal(struct{ Hash string }(a)) }
+
+// defaulted sets a field while it is read.
+type defaulted struct {
+	N int `json:"n" mosaik:"n"`
+}
+
+func (d *defaulted) UnmarshalJSON([]byte) error {
+	d.N = 42
+	return nil
+}
+
+func TestMethodThatOnlyReads(t *testing.T) {
+	var got []defaulted
+	c, err := For(reflect.TypeOf(got))
+	if err != nil || c.Plain || c.Unmarshal([]byte(`[{}]`), &got) != nil || got[0].N != 42 {
+		t.Errorf("got %v and %v", got, err)
+	}
+}
+
 func TestNothingIsLostSilently(t *testing.T) {
 	type hidden struct{ n int }
 	text, _ := For(reflect.TypeFor[string]())
@@ -91,6 +116,16 @@ func TestNothingIsLostSilently(t *testing.T) {
 		"only letters": unmarshal[struct {
 			A int `mosaik:"a,b"`
 		}](`{}`),
+		"add the tag `json:\"-\"`": unmarshal[account](`{}`),
+		"two fields": unmarshal[struct {
+			A int `mosaik:"B"`
+			B int
+		}](`{}`),
+		"omit the other fields": unmarshal[struct {
+			time.Time
+			Name string
+		}](`{}`),
+		"field Peers.0":      unmarshal[struct{ Peers []netip.Addr }](`{"Peers":["x"]}`),
 		"none of the fields": unmarshal[*base](`{"tenant":"a"}`),
 		"array":              unmarshal[[2]int](`[1,2,3]`),
 		"UTF-8":              invalid,
@@ -98,6 +133,11 @@ func TestNothingIsLostSilently(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
+	}
+	if err := unmarshal[struct {
+		A int `json:",omitempty"`
+	}](`{"other":1}`); err != nil {
+		t.Error(err)
 	}
 	for _, text := range []string{`{}`, `null`, `{"OWNER":"","other":1}`} {
 		if err := unmarshal[base](text); err != nil {

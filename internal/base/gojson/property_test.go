@@ -58,7 +58,7 @@ func drawType(t *rapid.T, depth int) (standard, twin reflect.Type) {
 		twins = append(twins, fields...)
 	}
 	for _, name := range []string{"A", "B", "C"}[:rapid.IntRange(1, 3).Draw(t, "fields")] {
-		member := rapid.SampledFrom([]string{"", "-", "x_" + name, "tenant"}).Draw(t, "member")
+		member := rapid.SampledFrom([]string{"", "-", "x_" + name, map[string]string{"B": "tenant"}[name]}).Draw(t, "member")
 		options := rapid.SampledFrom([]string{"", ",omitempty", ",omitzero", ",string"}).Draw(t, "options")
 		if member == "-" {
 			options = ""

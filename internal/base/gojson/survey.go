@@ -1,7 +1,6 @@
 package gojson
 
 import (
-	"cmp"
 	"encoding"
 	"encoding/json/v2"
 	"fmt"
@@ -10,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // survey walks a type.
@@ -28,7 +29,10 @@ func (s *survey) visit(t reflect.Type, path string) error {
 	}
 	s.seen[t] = true
 	switch k := t.Kind(); {
-	case ConvertsItself(t) || (isBinary(t) && !s.ignoresBinary):
+	case ConvertsItself(t):
+		s.hasMethods = true
+		return s.visitMethods(t, path)
+	case isBinary(t) && !s.ignoresBinary:
 		s.hasMethods = true
 	case k == reflect.Struct:
 		return s.visitStruct(t, path)
@@ -48,14 +52,101 @@ func (s *survey) visit(t reflect.Type, path string) error {
 	return nil
 }
 
+// visitMethods examines a type that converts itself.
+func (s *survey) visitMethods(t reflect.Type, path string) error {
+	if err := checkTagsAgree(t, path, map[reflect.Type]bool{}); err != nil || t.Kind() != reflect.Struct {
+		return err
+	}
+	if !marshalsItself(t) {
+		return s.visitStruct(t, path)
+	}
+	for f := range t.Fields() {
+		// A method that the struct declares itself would also write the other fields.
+		if f.Anonymous && hasOtherMembers(t, f) && marshalsItself(pointee(f.Type)) && zeroJSON(t) == zeroJSON(f.Type) {
+			return fmt.Errorf("%s has the JSON methods of its embedded %v, which omit the other fields; give that field a name", path, f.Type)
+		}
+	}
+	return nil
+}
+
+// zeroJSON returns the JSON of the zero value of t, or an empty string if its methods fail. A nil pointer counts as a failure.
+func zeroJSON(t reflect.Type) (text string) {
+	_ = panics.Catch(func() {
+		if b, err := json.Marshal(reflect.New(t).Interface(), standard); err == nil && t.Kind() != reflect.Pointer {
+			text = string(b)
+		}
+	})
+	return text
+}
+
+// hasOtherMembers reports whether the struct t has an exported field other than f that no tag excludes.
+func hasOtherMembers(t reflect.Type, f reflect.StructField) bool {
+	return slices.ContainsFunc(slices.Collect(t.Fields()), func(other reflect.StructField) bool {
+		return other.Name != f.Name && other.IsExported() && !MemberOf(other).isExcluded()
+	})
+}
+
+// checkTagsAgree returns an error for a mosaik tag in t that its json tag contradicts. The methods of a type see only the latter.
+func checkTagsAgree(t reflect.Type, path string, seen map[reflect.Type]bool) error {
+	if seen[t] {
+		return nil
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return checkTagsAgree(t.Elem(), path, seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			own, m := f.Tag.Get("mosaik"), MemberOf(f)
+			f.Tag = reflect.StructTag(fmt.Sprintf("json:%q", f.Tag.Get("json")))
+			switch seenByMethods := MemberOf(f); {
+			case !f.IsExported() && !f.Anonymous:
+			case m.Name != seenByMethods.Name || m.Promotes != seenByMethods.Promotes:
+				return fmt.Errorf("%s.%s is converted by JSON methods, which ignore its mosaik tag; add the tag `json:%q`", path, f.Name, own)
+			case !m.isExcluded():
+				if err := checkTagsAgree(f.Type, path+"."+f.Name, seen); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// checkNames returns an error if two fields at one depth of embedding have the same member, because encoding/json omits one or both.
+func checkNames(t reflect.Type, path string) error {
+	seen := map[reflect.Type]bool{t: true}
+	for level := []reflect.Type{t}; len(level) > 0; {
+		var next []reflect.Type
+		names := map[string]bool{}
+		for _, t := range level {
+			for f := range t.Fields() {
+				switch m := MemberOf(f); {
+				case m.Promotes && !seen[pointee(f.Type)]:
+					seen[pointee(f.Type)], next = true, append(next, pointee(f.Type))
+				case names[m.Name]:
+					return fmt.Errorf("%s has two fields for the member %q; rename one with a tag", path, m.Name)
+				case m.Name != "":
+					names[m.Name] = true
+				}
+			}
+		}
+		level = next
+	}
+	return nil
+}
+
 func (s *survey) visitStruct(t reflect.Type, path string) error {
+	if err := checkNames(t, path); err != nil {
+		return err
+	}
 	for f := range t.Fields() {
 		m, at := MemberOf(f), path+"."+f.Name
 		_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		keepsForm := options == "" || options == "omitempty" || options == "omitzero"
 		s.differs = s.differs || m.Differs || !keepsForm
 		switch {
-		case m.Name == "" && !m.Promotes:
+		case m.isExcluded():
 			continue
 		case !f.IsExported() && !isEmbeddedStruct(f):
 			return fmt.Errorf("%s is not exported, so JSON would omit it; export it, exclude it with the tag `mosaik:\"-\"`, "+
@@ -68,62 +159,4 @@ func (s *survey) visitStruct(t reflect.Type, path string) error {
 		}
 	}
 	return nil
-}
-
-// Member describes the JSON of a field.
-type Member struct {
-	// Name is empty if the field is excluded, or if Promotes is set.
-	Name string
-	// Promotes is set for an embedded struct whose fields are members of the enclosing object.
-	Promotes bool
-	// Differs is set unless package codec would match the same member with the field.
-	Differs bool
-}
-
-// MemberOf returns the member for a field.
-func MemberOf(f reflect.StructField) Member {
-	own, standard := f.Tag.Get("mosaik"), f.Tag.Get("json")
-	name, _, _ := strings.Cut(standard, ",")
-	switch {
-	case own == "-" || f.Name == "_":
-		return Member{}
-	case own != "":
-		return Member{Name: own}
-	case standard == "-":
-		return Member{Differs: true}
-	case name == "" && isEmbeddedStruct(f):
-		return Member{Promotes: true, Differs: true}
-	default:
-		name = cmp.Or(name, f.Name)
-		return Member{Name: name, Differs: !strings.EqualFold(name, f.Name)}
-	}
-}
-
-func isEmbeddedStruct(f reflect.StructField) bool {
-	return f.Anonymous && pointee(f.Type).Kind() == reflect.Struct
-}
-
-// pointee returns the type that a pointer type points to, and any other type unchanged.
-func pointee(t reflect.Type) reflect.Type {
-	if t.Kind() == reflect.Pointer {
-		return t.Elem()
-	}
-	return t
-}
-
-// ConvertsItself reports whether t has JSON methods or text methods.
-func ConvertsItself(t reflect.Type) bool {
-	return implements[json.Marshaler](t) || implements[json.MarshalerTo](t) ||
-		implements[encoding.TextMarshaler](t) || implements[encoding.TextAppender](t)
-}
-
-// isBinary reports whether t is a struct with binary methods.
-func isBinary(t reflect.Type) bool {
-	encodes := implements[encoding.BinaryMarshaler](t) || implements[encoding.BinaryAppender](t)
-	return t.Kind() == reflect.Struct && encodes && implements[encoding.BinaryUnmarshaler](t)
-}
-
-// implements reports whether a pointer to t implements the interface I.
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
 }
