@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -89,6 +90,10 @@ var rawMessageType = reflect.TypeFor[json.RawMessage]()
 // read stores v in dst, which is zero and addressable.
 func (r *jsonReader) read(s *shape, v jsonvalue.Raw, dst reflect.Value) error {
 	if v.IsNull() {
+		return nil
+	}
+	if s.typ == rawMessageType && !v.IsString() { // an array of numbers would also fit a byte slice
+		dst.SetBytes(slices.Clone(v))
 		return nil
 	}
 	mayBeBase64 := v.IsString() && (s.isOpaque() || s.kind == kBytes)
@@ -273,6 +278,9 @@ func (r *jsonReader) readStruct(s *shape, v jsonvalue.Raw, dst reflect.Value) er
 	isUnrelated := parent == 0 && len(names) == 0 && len(object) > 0 && len(fields) > 0
 	if isUnrelated {
 		return r.errorf("has none of the fields %s", s.fieldNames())
+	}
+	if hasOwnForm := len(names) < min(len(object), len(fields)) && unmarshalsItself(s.typ); hasOwnForm { // read then calls the method
+		return r.errorf("lacks some of the fields %s", s.fieldNames())
 	}
 	for _, f := range fields {
 		r.enter(parent, f.name)

@@ -162,6 +162,7 @@ func TestJSONDecoderTextAndBase64(t *testing.T) {
 	expectUndecodable[anyWord](t, `"done"`, "ambiguous")
 	expectDecoded(t, json.RawMessage(`"done"`), `"done"`, `"ImRvbmUi"`)
 	expectDecoded(t, json.RawMessage(`{"a":1}`), `{"a":1}`)
+	expectDecoded(t, json.RawMessage(`[49,50]`), `[49,50]`)
 	expectDecoded(t, net.ParseIP("192.0.2.1"), `"192.0.2.1"`)
 	expectDecoded(t, netip.MustParseAddr("192.0.2.1"), `"192.0.2.1"`, `"wAACAQ=="`)
 	expectDecoded(t, []byte("abc"), `"YWJj"`, `[97,98,99]`)
@@ -176,4 +177,31 @@ func TestJSONDecoderTextAndBase64(t *testing.T) {
 
 func TestJSONDecoderLimitsMemory(t *testing.T) {
 	expectUndecodable[[]struct{ A [4096]byte }](t, fmt.Sprintf("[%s{}]", strings.Repeat("{},", 10_000)), "larger than")
+}
+
+// price has a JSON form with another member than its field.
+type price struct {
+	Cents    int
+	Currency string
+}
+
+func (p *price) UnmarshalJSON(text []byte) error {
+	var form struct {
+		Euros    int
+		Currency string
+	}
+	err := json.Unmarshal(text, &form)
+	*p = price{form.Euros * 100, form.Currency}
+	return err
+}
+
+func TestJSONDecoderCallsMethodOfStruct(t *testing.T) {
+	d, err := codec.JSONDecoder[[]price]()
+	var got []price
+	if err == nil {
+		err = d.Decode([]byte(`[{"euros":2,"currency":"EUR"},{"Cents":5,"Currency":"EUR"}]`), &got)
+	}
+	if want := []price{{200, "EUR"}, {5, "EUR"}}; err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v and %v, want %v", got, err, want)
+	}
 }

@@ -297,7 +297,7 @@ func (b *shapeBuilder) fillUnion(s *shape, key bool, path string) error {
 	u, ok := b.cfg.unions[s.typ]
 	if !ok {
 		return pathError(path, "interface %v has no encoding; list its members with WithUnion if you can pass a codec, "+
-			"or else use a struct with a pointer for each member, or a json.RawMessage", s.typ)
+			"use a struct with a pointer for each member, or give a collection the option JSONValues", s.typ)
 	}
 	s.kind, s.union = kUnion, u
 	for i := range u.members {

@@ -301,10 +301,11 @@ func TestDecoderPanicsInBatchedUpdate(t *testing.T) {
 		ctx, node := t.Context(), testnet.Simulated(t, 1).Node(0)
 		untyped := must(collections.NewMap[string, any](node, "m"))
 		must(untyped.Clear(ctx))
-		m := must(collections.NewMap[string, fragile](node, "m"))
-		_, err := m.Update(ctx, "k", func(fragile, bool) (fragile, bool) {
+		type boxed struct{ fragile } // only a struct uses its binary methods for JSON
+		m := must(collections.NewMap[string, boxed](node, "m"))
+		_, err := m.Update(ctx, "k", func(boxed, bool) (boxed, bool) {
 			must(untyped.Put(ctx, "k", ""))
-			return 1, true
+			return boxed{1}, true
 		})
 		if !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "panic: ") {
 			t.Errorf("Update returned %v", err)

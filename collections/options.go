@@ -193,8 +193,9 @@ func ShareValues() Option {
 // JSONValues makes a handle create its collection with JSON values, which it converts as encoding/json does. Programs in other
 // languages then see addresses, decimals and UUIDs in their text forms, and can store members that the Go type lacks.
 //
-// If the collection already has JSON values, a handle converts them even without the option. If it has other values, the calls of the
-// handle fail with [ErrTypeMismatch]. The option has no effect on the value type [JSON].
+// If the collection already has JSON values, a handle needs the option only for a type that package codec rejects, such as one with
+// an interface. If the collection has other values, the calls of the handle fail with [ErrTypeMismatch]. The option has no effect on
+// keys, or on the value type [JSON].
 func JSONValues() Option {
 	return scopeJSONValues.of(func(o *options) error {
 		o.JSONValues = true

@@ -22,6 +22,8 @@ type convertingCoder struct {
 	fromJSON func(text []byte, v any) error
 	// standard is set for the conversion of encoding/json, and hasMethods if that calls methods of the type.
 	standard, hasMethods bool
+	// omittable lists the members that toJSON omits if they are zero.
+	omittable []string
 	// goType is the type string with which replicas check that the Go type can hold a value. It is empty if they cannot.
 	goType string
 	// rejection is set if the Go type cannot be used with the collection. Both functions then return it.
@@ -34,7 +36,7 @@ func (t *Types) standardCoder() (convertingCoder, error) {
 	if err != nil {
 		return convertingCoder{}, err
 	}
-	standard := convertingCoder{coder: t.own, toJSON: c.Marshal, fromJSON: c.Unmarshal, standard: true, hasMethods: c.HasMethods}
+	standard := convertingCoder{coder: t.own, toJSON: c.Marshal, fromJSON: c.Unmarshal, standard: true, hasMethods: c.HasMethods, omittable: c.Omittable}
 	if c.Plain && t.ownErr == nil {
 		standard.goType = replica.TypeString(t.own.description())
 	}
@@ -123,6 +125,16 @@ func (t *Types) converter() *convertingCoder {
 
 // Converts reports whether the collection has JSON values and the handle's value type cannot hold all of them.
 func (t *Types) Converts() bool { return t.converter() != nil }
+
+// CheckImport returns an error if the handle would misread the values of an export whose type is typ, because they have the JSON of
+// another conversion.
+func (t *Types) CheckImport(typ string) error {
+	if c := t.converter(); c == nil || !c.standard || c.goType != "" || typ == "" || typ == jsonvalue.Type {
+		return nil
+	}
+	return fmt.Errorf("%w: the export has the names of Go fields and Base64, but this collection follows json tags and JSON methods; "+
+		"read the entries with a Go type, and write them to this collection", fault.ErrTypeMismatch)
+}
 
 // GoType returns the type string with which replicas check that the handle can hold a JSON value. It is empty if the handle does not
 // convert values, or must check them itself; see [Types.OpaqueRows].

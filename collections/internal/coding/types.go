@@ -413,6 +413,9 @@ func (t *Types) CheckSchema(s *replica.Schema) error {
 	if err == nil {
 		err = s.CheckRenames(c.Row)
 	}
+	if err != nil && t.DeclaresJSON && !HasJSONValues(s) {
+		err = fmt.Errorf("the option JSONValues cannot change an existing collection; omit it, or write the entries to a new collection: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err)
 	}

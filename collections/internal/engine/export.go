@@ -170,6 +170,9 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			if h.Collection != c.Kind.Name {
 				return fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
+			if err := c.Types.CheckImport(h.Values); err != nil {
+				return err
+			}
 			conv.bare = !h.Prefixed && h.hasOpaque(own.Row.Priority)
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue

@@ -197,9 +197,14 @@ func TestJSONValuesOption(t *testing.T) {
 		}
 	})
 	simulate(t, "other values", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
-		must(must(collections.NewMap[string, order](net.Node(0), "m")).Put(ctx, "k", someOrder))
+		typed := must(collections.NewMap[string, order](net.Node(0), "m"))
+		must(typed.Put(ctx, "k", someOrder))
 		_, err := must(collections.NewMap[string, order](net.Node(1), "m", collections.JSONValues())).Put(ctx, "k", someOrder)
-		wantMismatch(t, err, "values are")
+		wantMismatch(t, err, "cannot change an existing collection")
+		var export bytes.Buffer
+		check(typed.Export(ctx, &export))
+		_, err = must(collections.NewMap[string, order](net.Node(1), "copy", collections.JSONValues())).Import(ctx, &export)
+		wantMismatch(t, err, "the export has the names of Go fields")
 	})
 }
 

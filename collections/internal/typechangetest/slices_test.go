@@ -23,7 +23,7 @@ type (
 	line struct {
 		Count    int
 		Item     string
-		Discount int
+		Discount int `json:",omitempty"` // in JSON, a zero would be data
 	}
 )
 
@@ -167,6 +167,9 @@ func TestRandomSliceEdits(t *testing.T) {
 		}
 		edit, i := edits[r.IntN(len(edits))], r.IntN(len(stored))
 		want, mustFail, mayFail := edit.apply(slices.Clone(stored), i), edit.changes && stored[i].Discount != 0, false
+		if edit.name == "remove and append" { // it cannot be told from a modification of the elements that it moves
+			mustFail = slices.ContainsFunc(stored[i:], func(l line) bool { return l.Discount != 0 })
+		}
 		name := edit.name
 		if r.IntN(3) == 0 {
 			next := edits[r.IntN(len(edits))]

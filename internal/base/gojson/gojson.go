@@ -3,6 +3,7 @@
 //   - A mosaik tag names or excludes a field, and takes precedence over the name in its json tag.
 //   - A struct that has binary methods, but neither JSON nor text methods, is the Base64 of their output.
 //   - An integer field accepts a whole number with an exponent, which is how JavaScript programs send one beyond 2^53.
+//   - An integer beyond 2^53 in an interface is a json.Number, because a float64 could round it.
 //   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for two
 //     fields with one name, for fields beside an embedded type with JSON methods, for invalid UTF-8, for an array of another
 //     length, and for a top-level object that has none of the fields of a struct that always writes one.
@@ -15,6 +16,7 @@ import (
 	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"math"
 	"math/big"
 	"reflect"
 	"regexp"
@@ -35,6 +37,8 @@ type Converter struct {
 	Plain bool
 	// HasMethods is set if a part of the type other than time.Time converts itself, so that it may reject its own output.
 	HasMethods bool
+	// Omittable lists the members, at any depth, that have the option omitempty or omitzero.
+	Omittable []string
 
 	// standIn is the type that package json receives; see standIns.
 	standIn reflect.Type
@@ -54,11 +58,15 @@ func For(t reflect.Type) (*Converter, error) {
 	if err := s.visit(t, t.String()); err != nil {
 		return nil, err
 	}
-	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, options: standard}
+	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, Omittable: s.omittable, options: standard}
 	b := standIns{built: map[reflect.Type]reflect.Type{}, hooked: map[reflect.Type]reflect.Type{}}
 	c.standIn = b.of(t)
 	if len(b.hooked) > 0 {
 		c.options = json.JoinOptions(standard, b.hooks())
+	}
+	if s.hasInterface {
+		hooks, _ := json.GetOption(c.options, json.WithUnmarshalers)
+		c.options = json.JoinOptions(c.options, json.WithUnmarshalers(json.JoinUnmarshalers(json.UnmarshalFromFunc(readNumber), hooks)))
 	}
 	if object := pointee(t); object.Kind() == reflect.Struct && !ConvertsItself(object) && !isBinary(object) {
 		c.object = object
@@ -100,6 +108,25 @@ func (c *Converter) Unmarshal(text []byte, v any) error {
 		return fmt.Errorf("the object has none of the fields of %v", c.object)
 	}
 	return nil
+}
+
+// readNumber reads a number into an interface.
+func readNumber(d *jsontext.Decoder, v *any) error {
+	if d.PeekKind() != jsontext.KindNumber {
+		return errors.ErrUnsupported // selects the default
+	}
+	text, err := d.ReadValue()
+	if err != nil {
+		return err
+	}
+	number := jsonv1.Number(text)
+	approximate, err := number.Float64()
+	if mayBeRounded := math.Abs(approximate) >= 1<<53 && !bytes.ContainsAny(text, ".eE"); mayBeRounded {
+		*v = number
+		return nil
+	}
+	*v = approximate
+	return err
 }
 
 // locate adds the field to an error of Unmarshal. The errors of encoding/json lack it if they come from a method.

@@ -54,8 +54,9 @@ func TestDifferencesFromStandardLibrary(t *testing.T) {
 		`{"k":[{"name":"a","children":[{"name":"b"}]}]}`:                   map[string][]*Tree{"k": {{Name: "a", Children: []Tree{{Name: "b"}}}}},
 		`{"Groves":[{"size":1,"Others":[{"size":2,"Others":null,"Forest":{"Groves":[{"size":3,"Others":null,"Forest":null}]}}],"Forest":null}]}`: Forest{
 			[]*grove{{Size: 1, Others: []*grove{{Size: 2, Forest: &Forest{[]*grove{{Size: 3}}}}}}}},
-		`{"n":7}`:                     map[string]big.Int{"n": *big.NewInt(7)},
-		`{"Link":"aHR0cDovL3U6cEBo"}`: struct{ Link url.URL }{url.URL{Scheme: "http", User: url.UserPassword("u", "p"), Host: "h"}},
+		`[1.5,{"id":1234567890123456789}]`: []any{1.5, map[string]any{"id": json.Number("1234567890123456789")}},
+		`{"n":7}`:                          map[string]big.Int{"n": *big.NewInt(7)},
+		`{"Link":"aHR0cDovL3U6cEBo"}`:      struct{ Link url.URL }{url.URL{Scheme: "http", User: url.UserPassword("u", "p"), Host: "h"}},
 	} {
 		typ := reflect.TypeOf(value)
 		c, err := For(typ)
@@ -110,9 +111,27 @@ func TestNothingIsLostSilently(t *testing.T) {
 	type hidden struct{ n int }
 	text, _ := For(reflect.TypeFor[string]())
 	_, invalid := text.Marshal(new("\xff"))
+	type (
+		place struct{ Region string }
+		left  struct{ place }
+		right struct{ place }
+	)
 	for want, err := range map[string]error{
-		"Inner.n is not exported": unmarshal[struct{ Inner []hidden }](fmt.Sprint(hidden{}.n)),
-		"has no JSON form":        unmarshal[struct{ Err error }](`{}`),
+		"embedded *big.Int": unmarshal[struct {
+			*big.Int
+			Currency string
+		}](`{}`),
+		"embedded gojson.defaulted": unmarshal[struct {
+			defaulted
+			place
+		}](`{}`),
+		`member "Region"`: unmarshal[struct {
+			left
+			right
+		}](`{}`),
+		"none of the fields of struct": unmarshal[struct{ base }](`{"other":1}`),
+		"Inner.n is not exported":      unmarshal[struct{ Inner []hidden }](fmt.Sprint(hidden{}.n)),
+		"has no JSON form":             unmarshal[struct{ Err error }](`{}`),
 		"only letters": unmarshal[struct {
 			A int `mosaik:"a,b"`
 		}](`{}`),

@@ -75,7 +75,9 @@ func isBinary(t reflect.Type) bool {
 // mayBeEmpty reports whether the JSON of the struct t can lack all of its fields.
 func mayBeEmpty(t reflect.Type) bool {
 	for f := range t.Fields() {
-		if MemberOf(f).Name != "" && !strings.Contains(f.Tag.Get("json"), ",omit") {
+		m := MemberOf(f)
+		isWritten := m.Name != "" && !strings.Contains(f.Tag.Get("json"), ",omit")
+		if isWritten || (m.Promotes && f.Type.Kind() == reflect.Struct && !mayBeEmpty(f.Type)) {
 			return false
 		}
 	}

@@ -18,8 +18,9 @@ type survey struct {
 	seen map[reflect.Type]bool
 	// ignoresBinary is set if binary methods have no effect, as in encoding/json.
 	ignoresBinary bool
-	// differs and hasMethods determine the fields of the Converter.
-	differs, hasMethods bool
+	// These fields determine those of the Converter.
+	differs, hasMethods, hasInterface bool
+	omittable                         []string
 }
 
 // visit examines the type t, which occurs at path.
@@ -43,7 +44,7 @@ func (s *survey) visit(t reflect.Type, path string) error {
 		s.differs = s.differs || k == reflect.Array || t.Elem().Kind() == reflect.Int8 || (k == reflect.Pointer && t.Elem().Kind() == k)
 		return s.visit(t.Elem(), path)
 	case k == reflect.Interface && t.NumMethod() == 0:
-		s.differs = true
+		s.differs, s.hasInterface = true, true
 	case slices.Contains([]reflect.Kind{reflect.Interface, reflect.Func, reflect.Chan, reflect.Complex64, reflect.Complex128}, k):
 		return fmt.Errorf("%s: %v has no JSON form; exclude the field with the tag `mosaik:\"-\"`", path, t)
 	default:
@@ -57,22 +58,32 @@ func (s *survey) visitMethods(t reflect.Type, path string) error {
 	if err := checkTagsAgree(t, path, map[reflect.Type]bool{}); err != nil || t.Kind() != reflect.Struct {
 		return err
 	}
-	if !marshalsItself(t) {
-		return s.visitStruct(t, path)
-	}
 	for f := range t.Fields() {
-		// A method that the struct declares itself would also write the other fields.
-		if f.Anonymous && hasOtherMembers(t, f) && marshalsItself(pointee(f.Type)) && zeroJSON(t) == zeroJSON(f.Type) {
+		// Package reflect does not tell a promoted method from one that the struct declares, which would write the other fields too.
+		mayOmitOthers := f.Anonymous && hasOtherMembers(t, f) && ConvertsItself(pointee(f.Type))
+		if mayOmitOthers && (!marshalsItself(t) || zeroJSON(t) == zeroJSON(pointee(f.Type))) {
 			return fmt.Errorf("%s has the JSON methods of its embedded %v, which omit the other fields; give that field a name", path, f.Type)
 		}
+	}
+	if !marshalsItself(t) {
+		return s.visitStruct(t, path)
 	}
 	return nil
 }
 
-// zeroJSON returns the JSON of the zero value of t, or an empty string if its methods fail. A nil pointer counts as a failure.
+// zeroJSON returns the JSON of a value of type t that is zero, except that its embedded pointers are not nil. It returns an empty
+// string if the methods of t fail.
 func zeroJSON(t reflect.Type) (text string) {
+	v := reflect.New(t)
+	if t.Kind() == reflect.Struct {
+		for f, field := range v.Elem().Fields() {
+			if f.Anonymous && f.Type.Kind() == reflect.Pointer { // it may be unexported
+				reflect.NewAt(f.Type, field.Addr().UnsafePointer()).Elem().Set(reflect.New(f.Type.Elem()))
+			}
+		}
+	}
 	_ = panics.Catch(func() {
-		if b, err := json.Marshal(reflect.New(t).Interface(), standard); err == nil && t.Kind() != reflect.Pointer {
+		if b, err := json.Marshal(v.Interface(), standard); err == nil {
 			text = string(b)
 		}
 	})
@@ -82,7 +93,7 @@ func zeroJSON(t reflect.Type) (text string) {
 // hasOtherMembers reports whether the struct t has an exported field other than f that no tag excludes.
 func hasOtherMembers(t reflect.Type, f reflect.StructField) bool {
 	return slices.ContainsFunc(slices.Collect(t.Fields()), func(other reflect.StructField) bool {
-		return other.Name != f.Name && other.IsExported() && !MemberOf(other).isExcluded()
+		return other.Name != f.Name && (other.IsExported() || isEmbeddedStruct(other)) && !MemberOf(other).isExcluded()
 	})
 }
 
@@ -115,15 +126,18 @@ func checkTagsAgree(t reflect.Type, path string, seen map[reflect.Type]bool) err
 
 // checkNames returns an error if two fields at one depth of embedding have the same member, because encoding/json omits one or both.
 func checkNames(t reflect.Type, path string) error {
-	seen := map[reflect.Type]bool{t: true}
+	seen := map[reflect.Type]bool{}
 	for level := []reflect.Type{t}; len(level) > 0; {
 		var next []reflect.Type
 		names := map[string]bool{}
 		for _, t := range level {
+			seen[t] = true
+		}
+		for _, t := range level {
 			for f := range t.Fields() {
 				switch m := MemberOf(f); {
 				case m.Promotes && !seen[pointee(f.Type)]:
-					seen[pointee(f.Type)], next = true, append(next, pointee(f.Type))
+					next = append(next, pointee(f.Type))
 				case names[m.Name]:
 					return fmt.Errorf("%s has two fields for the member %q; rename one with a tag", path, m.Name)
 				case m.Name != "":
@@ -145,6 +159,9 @@ func (s *survey) visitStruct(t reflect.Type, path string) error {
 		_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		keepsForm := options == "" || options == "omitempty" || options == "omitzero"
 		s.differs = s.differs || m.Differs || !keepsForm
+		if strings.Contains(options, "omit") {
+			s.omittable = append(s.omittable, m.Name)
+		}
 		switch {
 		case m.isExcluded():
 			continue

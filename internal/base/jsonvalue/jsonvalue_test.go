@@ -144,7 +144,8 @@ func TestMerge(t *testing.T) {
 		"nothing to lose": {`[{"n":1}]`, `[{"N":1}]`, `[{"N":5},{"N":6}]`, `[{"N":5},{"N":6}]`},
 		"null":            {`{"A":null}`, `{"A":{"N":0}}`, `{"A":{"N":1}}`, `{"A":{"N":1}}`},
 
-		"zeros are no data": {
+		"unknown false": {`[{"N":1,"x":false}]`, `[{"N":1}]`, `[{"N":2}]`, ""},
+		"null and omitted members are no data": {
 			`[{"N":1,"a":null,"b":false,"c":0,"d":"","e":[],"f":{},"g":{"h":0}}]`, `[{"N":1}]`, `[{"N":2}]`,
 			`[{"N":2,"a":null,"b":false,"c":0,"d":"","e":[],"f":{},"g":{"h":0}}]`,
 		},
@@ -157,7 +158,7 @@ func TestMerge(t *testing.T) {
 		"element with data drops a member": {`[{"K":1,"N":2,"x":1}]`, `[{"K":1,"N":2}]`, `[{"K":1}]`, ""},
 		"element that is converted":        {`[{"lat":1}]`, `["1"]`, `["2"]`, `["2"]`},
 	} {
-		if got, err := Merge(c[0], c[1], c[2]); got != c[3] || (err != nil) != (c[3] == "") {
+		if got, err := Merge(c[0], c[1], c[2], "B", "c", "d", "e", "f", "g", "N"); got != c[3] || (err != nil) != (c[3] == "") {
 			t.Errorf("%s: got %s, %v, want %s", name, got, err, c[3])
 		}
 	}
