@@ -1,4 +1,3 @@
-// Package jsontest tests Go types in collections with JSON values.
 package jsontest
 
 import (

@@ -71,9 +71,9 @@ func (s *survey) visitMethods(t reflect.Type, path string) error {
 	return nil
 }
 
-// zeroJSON returns the JSON of a value of type t that is zero, except that its embedded pointers are not nil. It returns an empty
-// string if the methods of t fail.
-func zeroJSON(t reflect.Type) (text string) {
+// zeroJSON returns the JSON of a value of type t that is zero, except that its embedded pointers are not nil. It returns the
+// message of a panic in the methods of t, and an empty string if they fail.
+func zeroJSON(t reflect.Type) string {
 	v := reflect.New(t)
 	if t.Kind() == reflect.Struct {
 		for f, field := range v.Elem().Fields() {
@@ -82,12 +82,11 @@ func zeroJSON(t reflect.Type) (text string) {
 			}
 		}
 	}
-	_ = panics.Catch(func() {
-		if b, err := json.Marshal(v.Interface(), standard); err == nil {
-			text = string(b)
-		}
-	})
-	return text
+	var text []byte
+	if p := panics.Catch(func() { text, _ = json.Marshal(v.Interface(), standard) }); p != nil {
+		return p.Error()
+	}
+	return string(text)
 }
 
 // hasOtherMembers reports whether the struct t has an exported field other than f that no tag excludes.

@@ -1,0 +1,2 @@
+// Package jsontest tests Go types in collections with JSON values.
+package jsontest
