@@ -58,6 +58,12 @@ func (f *fragile) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
+// boxed is fragile as a struct, because only a struct uses its binary methods for JSON values.
+type boxed struct{ f fragile }
+
+func (x boxed) MarshalBinary() ([]byte, error)  { return x.f.MarshalBinary() }
+func (x *boxed) UnmarshalBinary(b []byte) error { return x.f.UnmarshalBinary(b) }
+
 type fragileValidator struct{ tickets.Validator }
 
 func (fragileValidator) Revision() uint64   { hitBug("Revision"); return 0 }
@@ -301,7 +307,6 @@ func TestDecoderPanicsInBatchedUpdate(t *testing.T) {
 		ctx, node := t.Context(), testnet.Simulated(t, 1).Node(0)
 		untyped := must(collections.NewMap[string, any](node, "m"))
 		must(untyped.Clear(ctx))
-		type boxed struct{ fragile } // only a struct uses its binary methods for JSON
 		m := must(collections.NewMap[string, boxed](node, "m"))
 		_, err := m.Update(ctx, "k", func(boxed, bool) (boxed, bool) {
 			must(untyped.Put(ctx, "k", ""))
