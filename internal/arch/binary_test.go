@@ -24,7 +24,7 @@ var optionalSymbols = map[string]string{
 	"github.com/mosaik-go/mosaik/collections.":             "collections",
 	"github.com/golang-jwt/jwt/v5.(*Parser).":              "JSON Web Tokens",
 	"github.com/libp2p/go-libp2p/p2p/host/basic.":          "libp2p's own host",
-	"text/template.":                                       "templates, which keep all exported methods in the program",
+	"text/template.": "templates, which keep all exported methods in the program",
 }
 
 func TestMinimalProgramOmitsOptionalCode(t *testing.T) {

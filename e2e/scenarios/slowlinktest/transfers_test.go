@@ -1,13 +1,13 @@
 package slowlinktest
 
 import (
-	"slices"
 	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 

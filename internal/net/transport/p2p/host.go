@@ -149,8 +149,8 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 func (h *host) ID() id.PeerID                      { return h.self }
 func (h *host) Incarnation() transport.Incarnation { return h.life.Incarnation() }
 
-func (h *host) Versions() transport.Versions { return h.cfg.Versions }
-func (h *host) AddrsChanged() <-chan struct{}      { return h.addrsChanged }
+func (h *host) Versions() transport.Versions  { return h.cfg.Versions }
+func (h *host) AddrsChanged() <-chan struct{} { return h.addrsChanged }
 
 func (h *host) Handle(protocol string, handler func(transport.Stream)) {
 	h.mu.Lock()

@@ -178,9 +178,9 @@ func (f *Fabric) Readdress(p id.PeerID) {
 func (h *host) ID() id.PeerID                      { return h.id }
 func (h *host) Incarnation() transport.Incarnation { return h.counter.Incarnation() }
 
-func (h *host) Versions() transport.Versions { return h.cfg.Versions }
-func (h *host) AddrsChanged() <-chan struct{}      { return h.addrsChanged }
-func (h *host) Listeners() []transport.Listener    { return nil } // a simulated host has no sockets
+func (h *host) Versions() transport.Versions    { return h.cfg.Versions }
+func (h *host) AddrsChanged() <-chan struct{}   { return h.addrsChanged }
+func (h *host) Listeners() []transport.Listener { return nil } // a simulated host has no sockets
 
 func (h *host) Addr() id.PeerAddr {
 	h.f.mu.Lock()
