@@ -3,6 +3,7 @@ package functions_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -83,20 +84,28 @@ func TestServeJSONConvertsForPreviousRelease(t *testing.T) {
 // CallJSON learns the types from one handler, and may then call the other.
 func TestCallJSONWithBothKindsOfHandlers(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		serve(t, net.Node(0), "f", func(context.Context, string) (string, error) { return "typed", nil })
+		serve(t, net.Node(0), "f", func(context.Context, string) (string, error) {
+			time.Sleep(time.Second) // Sequential calls could all go to this handler.
+			return "typed", nil
+		})
 		serveJSON(t, net.Node(1), "f", func(string) string { return `"json"` })
 		available(t, caller[string, string](t, net.Node(2), "f"), 2)
-		seen := map[string]bool{}
+		var seen sync.Map
+		var calls sync.WaitGroup
 		for range 40 {
-			for got, err := range functions.CallJSON(t.Context(), net.Node(2), "f", `"x"`) {
-				if err != nil {
-					t.Fatal(err)
+			calls.Go(func() {
+				for got, err := range functions.CallJSON(t.Context(), net.Node(2), "f", `"x"`) {
+					if err != nil {
+						t.Error(err)
+					}
+					seen.Store(got, nil)
 				}
-				seen[got] = true
-			}
+			})
+			time.Sleep(10 * time.Millisecond)
 		}
-		if !seen[`"json"`] {
-			t.Errorf("the responses are %v", seen)
+		calls.Wait()
+		if _, ok := seen.Load(`"json"`); !ok {
+			t.Error("no response is from the ServeJSON handler")
 		}
 	})
 }
