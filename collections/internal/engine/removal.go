@@ -56,7 +56,7 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 	}
 	cmd := c.Command(op)
 	cmd.Identity = id.Identity(&cmd, 0)
-	if !c.Types.MayRejectRows() {
+	if cmd.Identity == nil && !c.Types.MayRejectRows() {
 		res, version, err := c.Apply(ctx, cmd)
 		return c.checkRemoved(ctx, cmd, res, version, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -207,6 +208,29 @@ func TestJSONValuesOption(t *testing.T) {
 	})
 }
 
+// The replicas take "NaN" for a float, but encoding/json does not.
+func TestPopWithKeyReadsFirst(t *testing.T) {
+	simulate(t, "", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
+		list := must(collections.NewVec[any](net.Node(0), "v"))
+		must(list.PushBack(ctx, "NaN"))
+		_, err := must(collections.NewVec[float64](net.Node(0), "v")).PopFront(collections.WithIdempotencyKey(ctx, "k"))
+		wantMismatch(t, err, "not applied")
+		if list.Len() != 1 {
+			t.Error("the pop has removed the element")
+		}
+	})
+}
+
+func TestAnyValueMayEmbedPrivateHelper(t *testing.T) {
+	type counter struct {
+		sync.Mutex
+		N int
+	}
+	if text, err := (coding.AnyCoder{}).Append(nil, &counter{N: 1}); string(text) != `{"N":1}` {
+		t.Errorf("got %s and %v", text, err)
+	}
+}
+
 // described returns the error for the value type V in a collection that does not follow encoding/json.
 func described[V any]() error {
 	types := must(coding.TypesOf(coding.PairOf[string, V, collections.JSON]{}, nil))
@@ -282,7 +306,7 @@ func TestMarkIsCompatible(t *testing.T) {
 	}
 }
 
-// BenchmarkConversion compares the conversion of encoding/json with that of earlier collections.
+// BenchmarkConversion compares the standard conversion with the conversion through a type description.
 func BenchmarkConversion(b *testing.B) {
 	type plain struct {
 		SKU   string
