@@ -141,7 +141,7 @@ func jsonMerge(stored []line, written []oldLine) (got []line, err error) {
 	return got, err
 }
 
-// A program that lacks the field Discount makes random edits. The result is that of a program which has the field, or an error.
+// A program that lacks the field Discount makes random edits. Each edit preserves all discounts, or fails.
 func TestRandomSliceEdits(t *testing.T) {
 	r, items := rand.New(rand.NewPCG(1, 2)), 0
 	fresh := func() line { items++; return line{Count: 1 + r.IntN(3), Item: fmt.Sprint("item ", items)} }

@@ -25,7 +25,7 @@ import (
 	"sync"
 )
 
-// standard selects the behavior of encoding/json, except where that loses data. The legacy rules for methods skip those of a
+// standard selects the behavior of encoding/json, except where that loses data. The legacy rules skip the methods of a
 // value that is not addressable, such as a big.Int in a map.
 var standard = json.JoinOptions(jsonv1.DefaultOptionsV1(),
 	jsonv1.CallMethodsWithLegacySemantics(false), jsonv1.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false))

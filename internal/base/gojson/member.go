@@ -62,7 +62,7 @@ func marshalsItself(t reflect.Type) bool {
 		implements[encoding.TextMarshaler](t) || implements[encoding.TextAppender](t)
 }
 
-// isBinary reports whether t is a struct with binary methods, which are not those of one of its several fields.
+// isBinary reports whether t is a struct with binary methods, unless it may inherit them from one of several fields.
 func isBinary(t reflect.Type) bool {
 	encodes := implements[encoding.BinaryMarshaler](t) || implements[encoding.BinaryAppender](t)
 	mayOmitOthers := func(f reflect.StructField) bool {

@@ -18,7 +18,7 @@ type survey struct {
 	seen map[reflect.Type]bool
 	// ignoresBinary is set if binary methods have no effect, as in encoding/json.
 	ignoresBinary bool
-	// These fields determine those of the Converter.
+	// For builds the Converter from these results.
 	differs, hasMethods, hasInterface bool
 	omittable                         []string
 }

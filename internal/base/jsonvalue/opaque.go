@@ -27,7 +27,7 @@ func (e *OpaqueError) Error() string {
 }
 
 // InKey returns the error of encoding a key. It makes an [OpaqueError] in err speak of a key, provided that the errors around it
-// format their messages on demand, as those of codec.JSON do.
+// format their messages on demand, like the errors of codec.JSON.
 func InKey(err error) error {
 	if e, ok := errors.AsType[*OpaqueError](err); ok {
 		e.InKey = true
