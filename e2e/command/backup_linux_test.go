@@ -40,7 +40,7 @@ func startFilledNode(t *testing.T, entries, valueSize int) *filledNode {
 
 // command returns a mosaik command, in which NET stands for the network.
 func (n *filledNode) command(args string, env ...string) *exec.Cmd {
-	cmd := exec.Command("mosaik", strings.Fields(strings.ReplaceAll(args, "NET", n.t.Name()))...)
+	cmd := exec.Command("mosaik", argsWithNetwork(n.t, args)...)
 	cmd.Dir, cmd.Env = n.dir, append(append(os.Environ(), "XDG_CACHE_HOME="+n.dir), env...)
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,9 +43,18 @@ func newStore(t *testing.T) *store {
 	return s
 }
 
+// argsWithNetwork splits a command line, and replaces the argument NET by the test's network. A token may contain those letters.
+func argsWithNetwork(t *testing.T, line string) []string {
+	args := strings.Fields(line)
+	if i := slices.Index(args, "NET"); i >= 0 {
+		args[i] = t.Name()
+	}
+	return args
+}
+
 // command returns a mosaik command, in which NET stands for the network.
 func (s *store) command(args string) *exec.Cmd {
-	cmd := exec.Command("mosaik", strings.Fields(strings.ReplaceAll(args, "NET", s.t.Name()))...)
+	cmd := exec.Command("mosaik", argsWithNetwork(s.t, args)...)
 	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "MOSAIK_COLLECTION_SECRET=the secret of these collections")
 	return cmd
 }
