@@ -23,9 +23,14 @@ type schemaVersion struct {
 	count  int
 }
 
+// versionOf returns the version of a declared schema.
+func versionOf(s *replica.Schema) schemaVersion {
+	return schemaVersion{replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}, len(s.Types)}
+}
+
 // adoptFormer drops the registrations that a declared schema predates, unless the types are pinned.
 func (t *Types) adoptFormer(s *replica.Schema) {
-	version := schemaVersion{replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}, len(s.Types)}
+	version := versionOf(s)
 	if last := t.examined.Load(); last != nil && *last == version { // a member calls this after each command
 		return
 	}

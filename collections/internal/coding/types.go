@@ -51,6 +51,8 @@ type Types struct {
 	examined atomic.Pointer[schemaVersion]
 	// foreignKeys is set if the latest schema has another key type, whose bytes might decode to arbitrary keys.
 	foreignKeys atomic.Bool
+	// renameCheck is nil unless the latest schema lacks the handle's types.
+	renameCheck atomic.Pointer[renameCheck]
 	// hasMethods is set if a part of the Go type of the values has binary methods or a registered codec.
 	hasMethods bool
 	// stubErrors returns the error messages of the binary methods that decode nothing. It is set for Go types.
@@ -375,6 +377,9 @@ func (t *Types) Decoder(typ string) (Decoder, error) {
 	if typ == c.Row.Value {
 		return c.decode, nil
 	}
+	if err := t.RenameError(); err != nil {
+		return nil, err
+	}
 	t.mu.RLock()
 	d := t.decoders[typ]
 	t.mu.RUnlock()
@@ -435,6 +440,7 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 		if differs := s.Declared() && s.Key != t.Current.Load().Row.Key; differs != t.foreignKeys.Load() {
 			t.foreignKeys.Store(differs)
 		}
+		t.checkRenames(s)
 		return
 	}
 	if !s.Declared() {

@@ -175,6 +175,9 @@ func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 	if !t.Indexable || !c.Kind.Indexed || t.disabled.Load() {
 		return
 	}
+	if t.RenameError() != nil { // the index would still lack all entries once the schema permits the type
+		return
+	}
 	full := a.Fits && t.misses.Add(1) > int64(a.RowCount/indexMissRatio)
 	switch {
 	case full:

@@ -54,9 +54,19 @@ func TestRenamedField(t *testing.T) {
 			for c := range m.Watch(ctx, 0) {
 				t.Fatalf("Watch yields %v", c)
 			}
+			if got, ok := m.Get("k"); ok {
+				t.Errorf("Get returns %v", got)
+			}
+			for _, got := range m.All() {
+				t.Errorf("All yields %v", got)
+			}
 			time.Sleep(time.Minute) // the handle must not declare its type in the background
 			if got, types := read(t, old), old.Status().Values; got.Cents != 500 || len(types) != 1 {
 				t.Errorf("the map has %v and the types %q", got, types)
+			}
+			must(open[withBoth](net, 0).Put(ctx, "k2", withBoth{Balance: 7})) // this release permits the type
+			if got := read(t, m); got.Owner != "ann" {
+				t.Errorf("the permitted type reads %v", got)
 			}
 		})
 	}
