@@ -30,8 +30,6 @@ const (
 	maxOverwriteConflicts = 4
 	// policyLifetime is how long a handle caches the merge policy, which can change at run time.
 	policyLifetime = time.Minute
-	// maxInsertDelay keeps steady waiters from starving an insertion; see delayInsert.
-	maxInsertDelay = time.Second
 	// maxOverwriteReads limits the concurrent reads of one command.
 	maxOverwriteReads = 64
 )
@@ -115,7 +113,6 @@ func (c *Collection) preserveExpected(cmd *replica.Command) (ops []replica.Op, e
 func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	w := overwrite{Collection: c, given: cmd, targets: blindWrites(&cmd)}
 	if len(w.targets) == 0 || !c.Kind.MergesValues() {
-		c.delayInsert(ctx, &cmd)
 		return executeTracked(ctx, c, cmd)
 	}
 	var err error
@@ -158,20 +155,6 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 		default:
 			return res, version, nil
 		}
-	}
-}
-
-// delayInsert lets the callers that wait for a list go before a command that inserts into it, because the condition of a Replace fails
-// after any change of the list. The command takes no turn, which would delay all later insertions. A client would need a round trip.
-func (c *Collection) delayInsert(ctx context.Context, cmd *replica.Command) {
-	if !c.IsReplica || !cmd.StartsWith(replica.Insert) || cmd.Since != 0 {
-		return
-	}
-	anyRow := []replica.Check{{}}
-	if _, free, _ := c.Backend.ReadRow(ctx, anyRow); !free { // a replica returns no error
-		ctx, cancel := context.WithTimeout(ctx, maxInsertDelay)
-		defer cancel()
-		_ = c.Backend.AwaitTurn(ctx, &replica.Command{If: anyRow}) // the command is valid in any case
 	}
 }
 

@@ -20,13 +20,17 @@ import (
 // Steady writes would starve that pop. After maxPopRounds it omits the condition, and puts the element back if it turns out to be
 // another one that the handle cannot decode. Types whose decoders rarely fail, such as UUIDs, rely on that alone.
 //
-// A pop with an identity puts nothing back, because the group has recorded the element as its result, which a repetition returns.
+// A pop with an identity cannot put an element back, because the group has recorded it as the result. It keeps the condition, and takes
+// a turn instead, for which the members delay their other writes.
 
 const (
 	// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition.
 	maxPopRounds = 3
-	// maxIdentifiedPopRounds is the number of conflicts after which a pop with an identity does so.
-	maxIdentifiedPopRounds = 10
+	// conflictsBeforeTurn is the number of conflicts after which a pop with an identity takes a turn.
+	conflictsBeforeTurn = 10
+	// maxTurnConflicts ends a turn that cannot succeed because members of v0.14 keep writing. Other members need up to three
+	// attempts to learn of the turn and finish their writes in flight.
+	maxTurnConflicts = 5
 )
 
 // ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
@@ -61,26 +65,55 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 		return c.checkRemoved(ctx, cmd, res, version, err)
 	}
 	firstRound := c.popRounds.Load()
-	for conflicts := 0; ; conflicts++ {
+	for conflicts := 1; ; conflicts++ {
 		// Concurrent conditional pops would conflict with each other.
 		if err := Acquire(ctx, c.popTurn); err != nil {
 			return new(exchange.Reply), 0, err
 		}
-		isStarved := c.popRounds.Load()-firstRound >= maxPopRounds && (cmd.Identity == nil || conflicts >= maxIdentifiedPopRounds)
-		if isStarved {
+		if cmd.Identity == nil && c.popRounds.Load()-firstRound >= maxPopRounds {
 			<-c.popTurn
 			return c.readAndRemove(ctx, cmd, false)
 		}
 		res, version, err := c.readAndRemove(ctx, cmd, true)
 		c.popRounds.Add(1)
 		<-c.popTurn
-		if err != nil || !res.Conflicted() || res.Replayed {
+		if mustRetry(res, err) && conflicts%conflictsBeforeTurn == 0 {
+			res, version, err = c.removeInTurn(ctx, cmd)
+		}
+		if !mustRetry(res, err) {
 			return res, version, err
 		}
-		if conflicts >= maxPopRounds { // the next attempt reports a canceled context
-			c.Backend.Sleep(ctx, ConflictBackoff.Delay(conflicts, rand.Float64()))
+		if conflicts > maxPopRounds { // the next attempt reports a canceled context
+			c.Backend.Sleep(ctx, ConflictBackoff.Delay(conflicts-1, rand.Float64()))
 		}
 	}
+}
+
+// mustRetry reports whether a conditional removal has had no effect because of a concurrent command.
+func mustRetry(res *exchange.Reply, err error) bool {
+	return err == nil && res.Conflicted() && !res.Replayed
+}
+
+// removeInTurn attempts a conditional removal in the wait queue. The result may be a conflict.
+func (c *Collection) removeInTurn(ctx context.Context, cmd replica.Command) (res *exchange.Reply, version groups.Index, err error) {
+	cmd.Turn = c.BeginTurn()
+	defer func() {
+		c.EndTurn(cmd.Turn)
+		if err != nil || res.Problem != replica.None {
+			c.AbandonTurn(QueuedTurn{Turn: cmd.Turn})
+		}
+	}()
+	for conflicts := 0; conflicts < maxTurnConflicts; {
+		if res, version, err = c.readAndRemove(ctx, cmd, true); !mustRetry(res, err) {
+			break
+		}
+		if res.Problem != replica.MustWait {
+			conflicts++
+		} else if err := c.Backend.AwaitTurn(ctx, &replica.Command{Turn: cmd.Turn}); err != nil {
+			return new(exchange.Reply), 0, fault.AsNotApplied(err)
+		}
+	}
+	return res, version, err
 }
 
 // readAndRemove executes a removal if the handle can decode the next element. If conditional is set, the result may be a conflict.
@@ -164,7 +197,7 @@ func (c *Collection) checkRemoved(ctx context.Context, cmd replica.Command, res 
 	case cause == nil:
 		return res, version, nil
 	case cmd.Identity != nil:
-		return new(exchange.Reply), 0, fmt.Errorf("collections: the element was removed; repeat the call in a program that can decode it: %w", cause)
+		return new(exchange.Reply), 0, fmt.Errorf("collections: an earlier call has removed the element; repeat this call in a program that can decode it: %w", cause)
 	}
 	first := make(chan error, 1)
 	started := c.Background(func() { c.putBack(cmd.Do[0], res, first) }) // it must outlast ctx

@@ -43,6 +43,7 @@ type instance struct {
 	caches   caches
 	scans    rowScans
 	silences silences
+	starved  atomic.Pointer[starvedWaiter]
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers

@@ -46,6 +46,7 @@ type proposalResult struct {
 
 // propose admits a proposal and executes it in the group. Every command of this node reaches the group through propose.
 func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, err error) {
+	c.yieldToStarved(ctx, p)
 	reserved, err := c.admit(ctx, p)
 	lacksRoom := errors.Is(err, fault.ErrQuotaExceeded) || errors.Is(err, fault.ErrQueueFull) || errors.Is(err, fault.ErrLogFull)
 	if p.kind == callerWrite && lacksRoom {

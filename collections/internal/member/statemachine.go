@@ -108,6 +108,7 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	}
 	if c.Turn != 0 {
 		m.instance.silences.reset(c.Turn|1, 0) // see replica.Command.Heartbeat
+		m.noteStarved(c, &res)
 	}
 	if m.instance.caches.changes.Load() != nil {
 		m.obsolete.Add(max(size-m.data.Size(), m.data.ReplacedBytes()-replaced))

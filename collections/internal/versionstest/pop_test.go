@@ -167,15 +167,19 @@ func TestPopDuringWrites(t *testing.T) {
 }
 
 // raceWithPop pushes an element whenever a pop has read one, up to 100 times. Only the push with the number bad is undecodable.
+// The pop continues without a push that its member delays.
 func raceWithPop(t *testing.T, p poppable, bad int) (pushes *int) {
 	pushes = new(int)
+	var pushers sync.WaitGroup
 	onDecode.Store(new(func(text string) {
 		if strings.HasPrefix(text, "old") && *pushes < 100 {
 			*pushes++
-			p.push(fmt.Sprint(map[bool]string{true: "new", false: "old"}[*pushes == bad], *pushes))
+			text := fmt.Sprint(map[bool]string{true: "new", false: "old"}[*pushes == bad], *pushes)
+			pushers.Go(func() { p.push(text) })
+			time.Sleep(100 * time.Millisecond)
 		}
 	}))
-	t.Cleanup(func() { onDecode.Store(nil) })
+	t.Cleanup(func() { onDecode.Store(nil); pushers.Wait() })
 	return pushes
 }
 
@@ -194,13 +198,42 @@ func TestPopDoesNotStarveAfterMismatch(t *testing.T) {
 
 // If the pop put the element back, its key would stay recorded as a success.
 func TestPopWithKeyPutsNothingBack(t *testing.T) {
+	for _, race := range []int{4, 11} { // the latter coincides with the first attempt in the wait queue
+		t.Run(fmt.Sprint(race), func(t *testing.T) {
+			eachPop(t, func(t *testing.T, l *lab, p poppable) {
+				p.push("old")
+				raceWithPop(t, p, race)
+				pop := p.pop
+				p.pop = func(ctx context.Context) (string, error) { return pop(collections.WithIdempotencyKey(ctx, "k")) }
+				l.expectUndecodable(p, race+1)
+				l.expectUndecodable(p, race+1)
+			})
+		})
+	}
+}
+
+// The pop is stuck in its decoder while it has its turn, as if its program had crashed.
+func TestStuckPopDelaysWritesOnce(t *testing.T) {
 	eachPop(t, func(t *testing.T, l *lab, p poppable) {
 		p.push("old")
-		raceWithPop(t, p, 4)
-		pop := p.pop
-		p.pop = func(ctx context.Context) (string, error) { return pop(collections.WithIdempotencyKey(ctx, "k")) }
-		l.expectUndecodable(p, 5)
-		l.expectUndecodable(p, 5)
+		p.len() // the replica has applied the push
+		var delays []time.Duration
+		onDecode.Store(new(func(string) {
+			for len(delays) < 14 {
+				start := time.Now()
+				p.push(fmt.Sprint("old", len(delays)))
+				p.len()
+				delays = append(delays, time.Since(start).Round(time.Second))
+				if len(delays) < 12 {
+					return
+				}
+			}
+		}))
+		defer onDecode.Store(nil)
+		must(p.pop(collections.WithIdempotencyKey(l.ctx, "k")))
+		if want := append(make([]time.Duration, 11), 4*time.Second, 0, 0); !slices.Equal(delays, want) {
+			t.Errorf("the pushes take %v, want %v", delays, want)
+		}
 	})
 }
 

@@ -50,6 +50,17 @@ func TestProtobufWritesTakeTurns(t *testing.T) {
 		})
 	}
 
+	simulate(t, "swaps", func(t *testing.T, l *lab) {
+		upgraded, old := must(collections.NewVec[newBid](l.Node(0), "v")), must(collections.NewVecClient[oldBid](l.Node(2), "v"))
+		for range 3 {
+			must(upgraded.PushBack(l.ctx, storedBid()))
+		}
+		defer repeat(func(int64) { must(upgraded.Swap(l.ctx, 1, 2)) })()
+		if _, err := old.Set(l.within(2*time.Second), 0, writtenBid()); err != nil {
+			t.Error(err)
+		}
+	})
+
 	simulate(t, "pushes", func(t *testing.T, l *lab) {
 		upgraded, old := must(collections.NewVec[newBid](l.Node(0), "v")), must(collections.NewVecClient[oldBid](l.Node(2), "v"))
 		must(upgraded.PushBack(l.ctx, storedBid()))

@@ -1,0 +1,59 @@
+package member
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// Some pops and replacements must decode their element first, on the condition that the list or the queue does not change at all.
+// Writes without a turn bypass the wait queue, and would starve them. Once such a write has defeated one of them, each member therefore
+// delays its writes until that caller has left the wait queue.
+
+// maxYield limits the delay after the caller has crashed. It allows for two attempts of a client at a round trip of 800 ms.
+const maxYield = 4 * time.Second
+
+// starvedWaiter is the latest caller to which writes yield. It is not part of the replicated state.
+type starvedWaiter struct {
+	turn     uint64
+	deadline time.Time
+}
+
+// noteStarved records the caller of an applied command with a turn, if writes must yield to it.
+func (m *stateMachine) noteStarved(c *replica.Command, res *replica.Result) {
+	if res.Problem != replica.VersionConflict || len(c.Do) != 1 {
+		return
+	}
+	// These conditions exclude most transactions, whose functions may be slow.
+	isPop := c.Identity != nil && c.StartsWith(replica.Remove, replica.PopMin, replica.PopMax)
+	isReplace := c.StartsWith(replica.Replace) && coding.HasOpaque(m.data.Schema().Types...)
+	if last := m.instance.starved.Load(); (isPop || isReplace) && (last == nil || last.turn != c.Turn) {
+		m.instance.starved.Store(&starvedWaiter{c.Turn, time.Now().Add(maxYield)})
+	}
+}
+
+// yieldToStarved delays a proposal while a starved caller is in the wait queue. It waits for one caller only, so that steady waiters
+// do not starve the proposal in turn.
+func (c *member) yieldToStarved(ctx context.Context, p *proposal) {
+	w := c.instance.starved.Load()
+	if w == nil || time.Now().After(w.deadline) || isUrgent(p.command) || slices.ContainsFunc(p.batch, isUrgent) {
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, w.deadline)
+	defer cancel()
+	for {
+		committed := c.group.When().Committed()
+		if status, _ := c.waitStatus(replica.Command{Turn: w.turn}); !status.Queued {
+			return
+		}
+		if _, err := committed.Changed(ctx); err != nil {
+			return // the proposal reports a canceled context or a stopped group
+		}
+	}
+}
+
+// isUrgent reports whether a command belongs to a waiter, or renews a lease that could expire during the delay.
+func isUrgent(cmd replica.Command) bool { return cmd.Turn != 0 || cmd.StartsWith(replica.Extend) }
