@@ -53,6 +53,8 @@ type config struct {
 	key bool
 	// strict is true for a codec from Strict.
 	strict bool
+	// marksRawJSON is set by MarkRawJSON.
+	marksRawJSON bool
 	// unregistered holds the types whose registered codecs are ignored.
 	unregistered map[reflect.Type]bool
 }
@@ -67,8 +69,13 @@ func AnyMapOrder() Option {
 	}
 }
 
-// programCache caches the programs that were compiled without options.
-var programCache sync.Map // reflect.Type -> *program
+// programCache caches the programs that were compiled without options other than MarkRawJSON.
+var programCache sync.Map // programKey -> *program
+
+type programKey struct {
+	typ          reflect.Type
+	marksRawJSON bool
+}
 
 // For returns the default codec for T. It uses the first of these formats that applies:
 //
@@ -172,8 +179,9 @@ func Must[T any](c Codec[T], err error) Codec[T] {
 
 func programFor(t reflect.Type, cfg config) (*program, error) {
 	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key && !cfg.strict && len(cfg.unregistered) == 0
+	key := programKey{t, cfg.marksRawJSON}
 	if cacheable {
-		if p, ok := programCache.Load(t); ok {
+		if p, ok := programCache.Load(key); ok {
 			return p.(*program), nil
 		}
 	}
@@ -182,7 +190,7 @@ func programFor(t reflect.Type, cfg config) (*program, error) {
 		return nil, err
 	}
 	if cacheable {
-		cached, _ := programCache.LoadOrStore(t, p)
+		cached, _ := programCache.LoadOrStore(key, p)
 		return cached.(*program), nil
 	}
 	return p, nil

@@ -76,7 +76,8 @@ func (c *Comparison) Loss() error { return c.loss }
 func (c *Comparison) NeedsCheck() bool { return c.root != nil }
 
 // Unread returns the paths of the fields that the writer's type has and the reader's type lacks, such as Items[].Price. A
-// struct type that occurs in several places contributes only the first. The caller must not modify the result.
+// struct type that occurs in several places contributes only the first, and the markers of [MarkRawJSON] are omitted. The
+// caller must not modify the result.
 func (c *Comparison) Unread() []string {
 	if c.unread == nil {
 		return nil

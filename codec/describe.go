@@ -32,7 +32,7 @@ func fingerprint(description string) (sum [32]byte) {
 //	?X             pointer to X
 //	[]X [3]X       slice, array
 //	map[K]V
-//	{a X, b Y}     struct
+//	{a X, b Y}     struct; the field "a:json {}" marks a as a json.RawMessage
 //	<0 X, 1 Y>     union, with tags
 //	binary(name)   output of the type's binary methods; the name ends in " as codec" for a registered codec
 //	proto(name)    protobuf message

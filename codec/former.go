@@ -11,11 +11,24 @@ import (
 // result encodes those types as they were encoded then, and may have another name than c. Its Append returns an [ErrValue] for a
 // value that c would preserve and the former encoding would change.
 //
+// If the description is that of T without the markers of [MarkRawJSON], the result omits them too.
+//
 // In all other cases Former returns c, also if the types are incompatible.
 func Former[T any](c Codec[T], description string) Codec[T] {
 	own := programOf(c)
 	if own == nil || own.description == description {
 		return c
+	}
+	if cfg := own.cfg; cfg.marksRawJSON {
+		cfg.marksRawJSON = false
+		plain := Former(Must(typed[T](formatOf(reflect.TypeFor[T](), cfg))), description) // the type has been compiled before
+		switch {
+		case Description(plain) != description:
+		case len(cfg.unregistered) > 0: // c checks each value against the registered codecs
+			return formerCodec[T]{plain, c}
+		default:
+			return plain
+		}
 	}
 	var former Codec[T]
 	_, ok := formerProgram(own, description, func(cfg config) *program {

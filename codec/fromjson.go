@@ -131,6 +131,9 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 		fj.out = append(fj.out, 1)
 		return fj.value(s.elem, v, depth)
 	case kSlice, kBytes:
+		if s.rawJSON && !fj.bare && !v.IsNull() {
+			return fj.appendRawJSON(v)
+		}
 		if v.IsString() && s.kind == kBytes && s.elem.kind == kU8 {
 			raw, err := base64.StdEncoding.DecodeString(v.Text())
 			if err != nil {
@@ -213,9 +216,12 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 		return fj.mismatchError(s, v)
 	}
 	object := make(map[string]jsonvalue.Raw)
-	err := fj.collectMembers(object, v, len(s.fields))
+	err := fj.collectMembers(object, v, len(s.fields)+len(s.markers))
 	if err != nil {
 		return err
+	}
+	for _, name := range s.markers { // v0.14 shows them as members
+		delete(object, name)
 	}
 	found, parent := 0, len(fj.path)
 	for _, f := range s.fields {

@@ -29,6 +29,7 @@ type FormatResolver[T any] interface {
 //   - An opaque value is a string with "base64:" and the Base64 of its bytes, as in "base64:AQI=". Opaque are protobuf messages, and
 //     types with binary methods or a registered codec. Append rejects their text form, which only the Go type can convert. However,
 //     url.URL and the types of net/netip use their text form if they have one. A []byte is Base64 without a prefix.
+//   - A json.RawMessage is Base64 too. If [MarkRawJSON] has marked it, bytes that are not valid JSON need the prefix.
 //   - Untyped JSON, which "mosaik stream pub --format json" sends, is passed through unchanged.
 //
 // Append encodes fields that are missing from the JSON as zero, up to 8 MiB for one value. If the JSON does not match the
@@ -45,6 +46,7 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrType, err)
 		}
+		applyMarkers(root)
 		c.root = root
 		c.fingerprint = fingerprint(description)
 	case "cbor/1":

@@ -85,8 +85,6 @@ type jsonReader struct {
 	allocated int
 }
 
-var rawMessageType = reflect.TypeFor[json.RawMessage]()
-
 // read stores v in dst, which is zero and addressable.
 func (r *jsonReader) read(s *shape, v jsonvalue.Raw, dst reflect.Value) error {
 	if v.IsNull() {

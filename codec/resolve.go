@@ -251,7 +251,9 @@ func (r *resolver) fillStruct(s *shape, m match, path string) error {
 				return fmt.Errorf("field %s is written and not read, which makes different map keys equal", at)
 			}
 			r.recordLoss(at, "is written and not read")
-			r.unread = append(r.unread, at)
+			if _, isMarker := f.markedName(); !isMarker {
+				r.unread = append(r.unread, at)
+			}
 			if skipped == nil {
 				skipped = &shape{kind: kSkip, name: path}
 				s.fields = append(s.fields, field{shape: skipped})

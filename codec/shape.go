@@ -82,6 +82,11 @@ type shape struct {
 	// writer's fields in a shape that a resolver builds, and may be nil too.
 	message, written *message
 
+	// rawJSON is true for a kBytes that is a marked json.RawMessage, and markers holds the names of the markers of a kStruct.
+	// applyMarkers sets both.
+	rawJSON bool
+	markers []string
+
 	// min is the minimum encoded size in bytes. It is zero only if every value has an empty encoding.
 	min int
 	// steps encodes and decodes a value, given its address.
@@ -230,6 +235,10 @@ func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 			return withRegisterAdvice(err, s.typ)
 		}
 		s.fields = append(s.fields, field{name, f.Offset, inner})
+		if part := inner.innermost(); b.cfg.marksRawJSON && part.typ == rawMessageType && part.kind == kBytes {
+			empty, _ := b.build(reflect.TypeFor[struct{}](), key, at) // it has no field that could fail
+			s.fields = append(s.fields, field{name + rawJSONSuffix, f.Offset, empty})
+		}
 	}
 	return nil
 }

@@ -219,7 +219,7 @@ func (tj *toJSON) writeBytes(s *shape, raw []byte) {
 		}
 	}
 	tj.write(`"`)
-	if s.kind != kBytes && !tj.bare {
+	if !tj.bare && (s.kind != kBytes || s.rawJSON && !isRawJSON(raw)) {
 		tj.write(jsonvalue.OpaquePrefix)
 	}
 	tj.out = append(base64.StdEncoding.AppendEncode(tj.out, raw), '"')

@@ -34,7 +34,7 @@ func (PairOf[K, V, J]) valueCoder() (coder, error) {
 	case *J:
 		return jsonCoderOf[J]{}, nil
 	default:
-		return coderFor(codec.For[V]())
+		return coderFor(codec.For[V](codec.MarkRawJSON()))
 	}
 }
 

@@ -7,10 +7,14 @@ import (
 )
 
 // A collection keeps the encoding with which its types were declared. A handle whose program has since registered a codec for one of
-// them adopts that former encoding from the schema; see codec.Former.
+// them adopts that former encoding from the schema; see codec.Former. It also adopts a declared type that lacks only the markers of
+// codec.MarkRawJSON. Declaring them would make that type the latest version, so the fields of later versions would count as removed.
 
 // isRegistered reports whether a description or a type string contains a type with a registered codec.
 func isRegistered(typ string) bool { return strings.Contains(typ, " as ") && isOpaque(typ) }
+
+// hasMarkers reports whether a description has the markers of codec.MarkRawJSON.
+func hasMarkers(description string) bool { return strings.Contains(description, ":json ") }
 
 // KeysUnknown reports whether the handle needs a schema before it can encode a key.
 func (t *Types) KeysUnknown() bool {
@@ -28,7 +32,7 @@ func versionOf(s *replica.Schema) schemaVersion {
 	return schemaVersion{replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}, len(s.Types)}
 }
 
-// adoptFormer drops the registrations that a declared schema predates, unless the types are pinned.
+// adoptFormer drops the registrations and the markers that a declared schema predates, unless the types are pinned.
 func (t *Types) adoptFormer(s *replica.Schema) {
 	version := versionOf(s)
 	if last := t.examined.Load(); last != nil && *last == version { // a member calls this after each command
@@ -38,7 +42,7 @@ func (t *Types) adoptFormer(s *replica.Schema) {
 	defer t.mu.Unlock()
 	defer t.examined.Store(new(version))
 	c := t.Current.Load()
-	if t.Pinned.Load() || s.CheckTypes(c.Row) == nil {
+	if t.Pinned.Load() || s.Knows(c.Digest) {
 		return
 	}
 	key, value := formerCoder(t.key, s.Key), c.Value

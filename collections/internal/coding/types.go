@@ -45,7 +45,8 @@ type Types struct {
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
 	// changes if the collection has JSON values or predates a registered codec.
 	Current atomic.Pointer[Codecs]
-	// Registered is set if a Go type contains a type with a registered codec, and registeredKeys if that of the keys does.
+	// Registered is set if a Go type contains a type with a registered codec or a marked json.RawMessage, so that the schema may have
+	// a former description of it. registeredKeys is set if the type of the keys contains a type with a registered codec.
 	Registered, registeredKeys bool
 	// examined identifies the latest schema that adoptFormer has seen. It is nil before the first one.
 	examined atomic.Pointer[schemaVersion]
@@ -134,7 +135,7 @@ func newTypes(p Pair, priorities *Types, declaresJSON bool) (*Types, error) {
 	t.OpaqueValues = isOpaque(description)
 	t.opaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
 	t.registeredKeys = isRegistered(keys)
-	t.Registered = t.registeredKeys || isRegistered(description)
+	t.Registered = t.registeredKeys || isRegistered(description) || hasMarkers(description)
 	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
 	t.mayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
 	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct           // such as a cached hash or a time zone

@@ -1,6 +1,7 @@
 package jsonvalue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 )
@@ -9,9 +10,11 @@ import (
 // the decimal "1250", would pass for the bytes of such a value.
 const OpaquePrefix = "base64:"
 
-// OpaqueError reports JSON that lacks [OpaquePrefix]. Its message continues a sentence that starts with the name of the field.
+// OpaqueError reports JSON that only a Go program could convert, such as a string that lacks [OpaquePrefix]. Its message continues a
+// sentence that starts with the name of the field.
 type OpaqueError struct {
 	Type string // the name of the Go type
+	Form string // the JSON that is accepted; empty means Base64 with the prefix
 	Got  string // a summary of the JSON
 	// InKey is set by [InKey].
 	InKey bool
@@ -22,8 +25,8 @@ func (e *OpaqueError) Error() string {
 	if e.InKey {
 		remedy = "use a collection whose keys are strings"
 	}
-	return fmt.Sprintf("must be %q and the Base64 of its bytes, not %s, because only a Go program can convert text to %s; to write text, %s",
-		OpaquePrefix, e.Got, e.Type, remedy)
+	form := cmp.Or(e.Form, `"`+OpaquePrefix+`" and the Base64 of its bytes`)
+	return fmt.Sprintf("must be %s, not %s, because only a Go program can convert text to %s; to write text, %s", form, e.Got, e.Type, remedy)
 }
 
 // InKey returns the error of encoding a key. It makes an [OpaqueError] in err speak of a key, provided that the errors around it
