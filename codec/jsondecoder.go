@@ -24,7 +24,8 @@ import (
 //   - A value that does not fit otherwise is passed to the UnmarshalJSON or UnmarshalText method of its type.
 //   - The Base64 of an opaque value may start with "base64:", as in [JSON].
 //
-// Decode fails rather than guess if a string without that prefix is valid both as text and as Base64, with different results.
+// Decode fails rather than guess if a string without that prefix is valid both as text and as Base64, with different results. For a
+// json.RawMessage, that is a string with the Base64 of valid JSON.
 func JSONDecoder[T any]() (Decoder[T], error) {
 	c, err := For[T]()
 	if err != nil {
@@ -95,9 +96,11 @@ func (r *jsonReader) read(s *shape, v jsonvalue.Raw, dst reflect.Value) error {
 		return nil
 	}
 	mayBeBase64 := v.IsString() && (s.isOpaque() || s.kind == kBytes)
-	if mayBeBase64 && s.typ != rawMessageType {
+	if mayBeBase64 {
 		if data, ok := strings.CutPrefix(v.Text(), jsonvalue.OpaquePrefix); ok {
-			return r.readLeaf(s, jsonvalue.AppendString(nil, data), dst)
+			if err := r.readLeaf(s, jsonvalue.AppendString(nil, data), dst); err == nil || s.typ != rawMessageType {
+				return err
+			}
 		}
 	}
 	depth := len(r.path)
@@ -115,7 +118,7 @@ func (r *jsonReader) read(s *shape, v jsonvalue.Raw, dst reflect.Value) error {
 		return err
 	case err != nil, s.typ == rawMessageType && !json.Valid(dst.Bytes()):
 		dst.Set(own.Elem())
-	case s.typ != rawMessageType && !reflect.DeepEqual(own.Interface(), dst.Addr().Interface()):
+	case !reflect.DeepEqual(own.Interface(), dst.Addr().Interface()):
 		return r.errorf("is ambiguous, because %s is both the text of a %v and the Base64 of another; "+
 			"start Base64 with %q, or declare the field as a string", summarize(v), s.typ, jsonvalue.OpaquePrefix)
 	}

@@ -160,7 +160,10 @@ func TestJSONDecoderTextAndBase64(t *testing.T) {
 
 	expectDecoded(t, anyWord{"a b"}, `"a b"`, `"base64:YSBi"`)
 	expectUndecodable[anyWord](t, `"done"`, "ambiguous")
-	expectDecoded(t, json.RawMessage(`"done"`), `"done"`, `"ImRvbmUi"`)
+	expectDecoded(t, json.RawMessage(`"done"`), `"done"`, `"base64:ImRvbmUi"`)
+	expectUndecodable[json.RawMessage](t, `"ImRvbmUi"`, "ambiguous")
+	expectUndecodable[struct{ A json.RawMessage }](t, `{"A":"MTIz"}`, "ambiguous")
+	expectDecoded(t, json.RawMessage(`"base64:a b"`), `"base64:a b"`)
 	expectDecoded(t, json.RawMessage(`{"a":1}`), `{"a":1}`)
 	expectDecoded(t, json.RawMessage(`[49,50]`), `[49,50]`)
 	expectDecoded(t, net.ParseIP("192.0.2.1"), `"192.0.2.1"`)
