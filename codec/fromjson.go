@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/base64"
 	"fmt"
@@ -103,6 +104,10 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 		fj.out, err = appendBigRat(fj.out, x)
 		return err
 	case kRaw, kArray:
+		if s.kind == kRaw && v.IsString() && !fj.lenient {
+			form := fmt.Sprintf("%s, a list of %d numbers", s.goSyntax(), s.len)
+			return &FieldError{string(fj.path), &jsonvalue.OpaqueError{Type: "a byte array such as uuid.UUID", Form: form, Got: summarize(v)}}
+		}
 		if !v.IsArray() || v.Len() != s.len {
 			return fj.mismatchError(s, v)
 		}
@@ -233,8 +238,8 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 		if part := object[name]; part != nil {
 			found++
 			err = fj.value(f.shape, part, depth)
-		} else {
-			err = fj.appendMissing(f.shape)
+		} else if err = fj.appendMissing(f.shape); err != nil && !fj.lenient { // the member may be misspelled
+			err = cmp.Or(s.checkMembers(object, string(fj.path[:parent])), err)
 		}
 		if err != nil {
 			return err
@@ -243,11 +248,20 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 	if found == len(object) || fj.lenient && (found > 0 || parent > 0 || len(s.fields) == 0) {
 		return nil
 	}
-	path := string(fj.path[:parent])
+	return s.checkMembers(object, string(fj.path[:parent]))
+}
+
+// checkMembers returns an error if the object at path has a member that is not a field of s.
+func (s *shape) checkMembers(object map[string]jsonvalue.Raw, path string) error {
 	for name := range object {
-		if !s.hasField(name) {
-			return &FieldError{joinPath(path, name), fmt.Errorf("unknown field %.40q in %s; valid fields are %s", name, subject(path), s.fieldNames())}
+		if s.hasField(name) {
+			continue
 		}
+		advice := "valid fields are " + s.fieldNames()
+		if slices.ContainsFunc(s.fields, func(f field) bool { return strings.EqualFold(f.name, name) }) {
+			advice = "names are case-sensitive, and " + advice
+		}
+		return &FieldError{joinPath(path, name), fmt.Errorf("unknown field %.40q in %s; %s", name, subject(path), advice)}
 	}
 	return nil
 }
@@ -415,7 +429,7 @@ func (fj *fromJSON) appendZero(s *shape) error {
 	case kBinary:
 		v := newStandardValue(s)
 		if v == nil {
-			return fj.errorf("is missing")
+			return fj.errorf("is missing; send it, or make it a pointer in Go, because only a Go program knows the zero value of %s", s.name)
 		}
 		start := len(fj.out)
 		var err error

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"uuid"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
@@ -110,5 +111,27 @@ func TestImportOfOpaqueValues(t *testing.T) {
 				t.Errorf("%s: the value is %v", input, got)
 			}
 		}
+	})
+}
+
+func TestErrorsNameRemedy(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		m := must[*collections.Map[uuid.UUID, invoice]](t)(collections.NewMap[uuid.UUID, invoice](program, "m", collections.Voter()))
+		if _, err := m.Put(t.Context(), uuid.Max(), invoice{}); err != nil {
+			t.Fatal(err)
+		}
+		c := serve(t, gateway)
+		for _, method := range []string{"PUT", "GET", "DELETE"} {
+			body := map[string]string{"PUT": `{"Total":"base64:AQI="}`}[method]
+			for _, want := range []string{"the key must be [16]uint8, a list of 16 numbers", "keys are strings"} {
+				c.want(400, want, method, "api/maps/m?key="+uuid.Max().String(), body)
+			}
+		}
+		const entry = "api/maps/m?key=[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,1]"
+		c.want(400, "names are case-sensitive, and valid fields are Total", "PUT", entry, `{"total":"base64:AQI="}`)
+		c.want(400, "field Total is missing; send it", "PUT", entry, `{}`)
+		c.want(200, "", "PUT", entry, `{"Total":"base64:AQI="}`)
 	})
 }
