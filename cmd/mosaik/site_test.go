@@ -31,6 +31,7 @@ type site struct {
 	watcher  *monitor.Watcher
 	seen     []status.Code
 	commands [][]string
+	in       io.Reader // standard input of the commands; nil selects that of the process
 }
 
 func newSite(t *testing.T, disk bool) *site {
@@ -59,6 +60,7 @@ func (s *site) prepare(ctx context.Context, out io.Writer, line string, more ...
 		})
 	root := rootCommand()
 	root.SetArgs(args)
+	root.SetIn(s.in)
 	root.SetOut(out)
 	root.SetErr(out)
 	return func() error { return root.ExecuteContext(ctx) }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -126,14 +127,18 @@ func (t *Types) converter() *convertingCoder {
 // Converts reports whether the collection has JSON values and the handle's value type cannot hold all of them.
 func (t *Types) Converts() bool { return t.converter() != nil }
 
-// CheckImport returns an error if the handle would misread the values of an export whose type is typ, because they have the JSON of
-// another conversion.
-func (t *Types) CheckImport(typ string) error {
-	if c := t.converter(); c == nil || !c.standard || c.goType != "" || typ == "" || typ == jsonvalue.Type {
+// CheckImport returns an error if Go types could misread the values of an export whose type is typ, because the schema converts JSON by
+// another rule.
+func (t *Types) CheckImport(s *replica.Schema, typ string) error {
+	if !s.StandardJSON() || typ == "" || strings.HasSuffix(typ, jsonvalue.Description) { // v0.14 exports the mark as the first type
+		return nil
+	}
+	if c := t.converter(); (c == nil && !jsonvalue.DependsOnRule(typ)) || (c != nil && c.goType != "") {
 		return nil
 	}
 	return fmt.Errorf("%w: the export has the names of Go fields and Base64, but this collection follows json tags and JSON methods; "+
-		"read the entries with a Go type, and write them to this collection", fault.ErrTypeMismatch)
+		"read the entries with a Go type and write them to this collection, or remove the first and last line to import the JSON unchanged",
+		fault.ErrTypeMismatch)
 }
 
 // GoType returns the type string with which replicas check that the handle can hold a JSON value. It is empty if the handle does not

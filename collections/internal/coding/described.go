@@ -19,7 +19,7 @@ import (
 
 // describedCoder returns the coder that converts through the description of the Go type.
 func (t *Types) describedCoder() (c convertingCoder, err error) {
-	const context = "the collection's JSON values were created with v0.14 or beside it, so they ignore json tags and JSON methods"
+	const context = "the collection's JSON values were created with v0.14, beside it or from a typed export, so they ignore json tags and JSON methods"
 	if t.ownErr != nil {
 		return c, fmt.Errorf("%s: %w", context, t.ownErr)
 	}

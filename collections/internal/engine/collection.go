@@ -28,6 +28,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/node/service"
 )
 
@@ -230,7 +231,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	}
 	cmd := replica.Command{Do: schema.Declaration(own.Row, c.Capacity, c.Kind.MergesValues())}
 	switch createsJSON := own.Row.Value == jsonvalue.Type && !new(c.Backend.Schema()).Declared(); {
-	case createsJSON && c.Local.Node.Agent.AllPeersSupport(versionStandardJSON):
+	case createsJSON && c.Local.Node.Agent.AllPeersSupport(versionStandardJSON) && !clientopt.DescribedJSON(ctx):
 		cmd.Do = replica.StandardJSONOps(own.Row, c.Capacity)
 	case createsJSON && c.Types.DeclaresJSON:
 		return fault.NotApplied(errJSONBesidePrevious)

@@ -170,8 +170,12 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			if h.Collection != c.Kind.Name {
 				return fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
-			if err := c.Types.CheckImport(h.Values); err != nil {
+			schema := c.Backend.Schema()
+			if err := c.Types.CheckImport(&schema, h.Values); err != nil {
 				return err
+			}
+			if h.Prefixed && coding.HasJSONValues(&schema) && !schema.StandardJSON() {
+				conv.toBare = prefixRemovers(append([]string{h.Values}, h.More...))
 			}
 			conv.bare = !h.Prefixed && h.hasOpaque(own.Row.Priority)
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
@@ -193,6 +197,7 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			return fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
 		}
 		elements++
+		e.Value = conv.withoutPrefixes(e.Value)
 		op, err := conv.op(c.Kind, &e)
 		if err == nil && c.Kind.Valued {
 			op.Value, err = c.importedValue(conv.schema.Types[0], string(op.Value))
@@ -258,6 +263,38 @@ type jsonConverter struct {
 	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
 	// schema.
 	otherTypes []string
+	// toBare has an entry for each of those types if the values become JSON values whose Base64 has no prefix.
+	toBare []prefixRemover
+}
+
+// prefixRemover holds the codecs of one type with and without the prefix of opaque values.
+type prefixRemover struct {
+	prefixed, bare codec.Codec[json.RawMessage]
+}
+
+func prefixRemovers(types []string) (all []prefixRemover) {
+	for _, typ := range types {
+		prefixed, err1 := codec.JSON(replica.SplitType(typ))
+		bare, err2 := codec.BareJSON(replica.SplitType(typ))
+		if err1 == nil && err2 == nil {
+			all = append(all, prefixRemover{prefixed, bare})
+		}
+	}
+	return all
+}
+
+// withoutPrefixes converts a value with the first entry of toBare that reproduces it, because another version of the type could
+// add fields or round numbers. It returns any other value unchanged.
+func (jc *jsonConverter) withoutPrefixes(value json.RawMessage) json.RawMessage {
+	for _, r := range jc.toBare {
+		var again, bare json.RawMessage
+		encoded, err := r.prefixed.Append(nil, &value)
+		isExact := err == nil && r.prefixed.Decode(encoded, &again) == nil && jsonvalue.Equal(string(again), string(value))
+		if isExact && r.bare.Decode(encoded, &bare) == nil {
+			return bare
+		}
+	}
+	return value
 }
 
 func newJSONConverter(s *replica.Schema) *jsonConverter {

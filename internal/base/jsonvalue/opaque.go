@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // OpaquePrefix precedes the Base64 of a value that only its Go type can decode. Without it, text that happens to be Base64, such as
@@ -36,4 +37,11 @@ func InKey(err error) error {
 		e.InKey = true
 	}
 	return err
+}
+
+// DependsOnRule reports whether a type string has a struct or an opaque part, whose JSON in an export may differ from what
+// encoding/json writes for the Go type.
+func DependsOnRule(typ string) bool {
+	isJSON := strings.HasSuffix(typ, Description)
+	return !isJSON && (strings.Contains(typ, "{") || strings.Contains(typ, "binary(") || strings.Contains(typ, "proto("))
 }

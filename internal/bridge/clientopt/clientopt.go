@@ -72,6 +72,17 @@ func WithSmallBatch(ctx context.Context) context.Context {
 // SmallBatch reports whether ctx is from [WithSmallBatch].
 func SmallBatch(ctx context.Context) bool { return ctx.Value(smallBatchKey{}) != nil }
 
+type describedJSONKey struct{}
+
+// WithDescribedJSON returns a context in which a declaration creates JSON values that have the names of Go fields, as in the export of
+// a typed collection. Otherwise the values follow encoding/json.
+func WithDescribedJSON(ctx context.Context) context.Context {
+	return context.WithValue(ctx, describedJSONKey{}, true)
+}
+
+// DescribedJSON reports whether ctx is from [WithDescribedJSON].
+func DescribedJSON(ctx context.Context) bool { return ctx.Value(describedJSONKey{}) != nil }
+
 type evictionKey struct{}
 
 // WithEviction returns a context that determines whether the pushes and imports of a queue evict entries if it is full. Otherwise they

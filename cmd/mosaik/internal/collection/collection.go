@@ -38,6 +38,8 @@ type Config struct {
 	// checkFirstWrite is called before a write declares types, unless it is nil. It reports whether the write needs JSON
 	// values. If it fails, no types are declared.
 	checkFirstWrite func() (jsonValues bool, err error)
+	// hasFieldNames reports whether those JSON values have the names of Go fields. It may be nil.
+	hasFieldNames func() bool
 }
 
 // text is a key or a value encoded as JSON.

@@ -65,6 +65,11 @@ func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int,
 		}
 		return k.needsJSONValues(head)
 	}
+	c.hasFieldNames = func() bool {
+		head, _ := readHead() // checkFirstWrite reports the error
+		var header struct{ Values string }
+		return json.NewDecoder(bytes.NewReader(head)).Decode(&header) == nil && jsonvalue.DependsOnRule(header.Values)
+	}
 	err = k.withHandle(ctx, c, true, func(h handle) error {
 		head, err := readHead()
 		if err != nil {

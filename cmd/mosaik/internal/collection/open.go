@@ -96,6 +96,9 @@ func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool
 	if needsJSON || c.JSONValues {
 		declare = jsoncollection.TypedClient(k.Name, clientopt.JSON)
 	}
+	if c.hasFieldNames != nil && c.hasFieldNames() {
+		ctx = clientopt.WithDescribedJSON(ctx)
+	}
 	if err = h.DeclareTypes(ctx, declare); err == nil {
 		h.status, err = h.Status(ctx)
 	}
