@@ -55,5 +55,9 @@ func (c *member) yieldToStarved(ctx context.Context, p *proposal) {
 	}
 }
 
-// isUrgent reports whether a command belongs to a waiter, or renews a lease that could expire during the delay.
-func isUrgent(cmd replica.Command) bool { return cmd.Turn != 0 || cmd.StartsWith(replica.Extend) }
+// isUrgent reports whether a command belongs to a waiter, renews a lease that could expire during the delay, or fences a client's
+// earlier write. The waiter may use that client, which sends no command until the fence is applied.
+func isUrgent(cmd replica.Command) bool {
+	isFence := cmd.Identity != nil && len(cmd.Do) == 0
+	return cmd.Turn != 0 || cmd.StartsWith(replica.Extend) || isFence
+}

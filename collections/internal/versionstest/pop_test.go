@@ -237,6 +237,27 @@ func TestStuckPopDelaysWritesOnce(t *testing.T) {
 	})
 }
 
+// A client fences a write that has timed out before it sends the next command, which here is the pop that all writes wait for.
+func TestPopInTurnAfterTimedOutWrite(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		must(must(collections.NewVec[*envelope](l.Node(0), "v")).PushBack(l.ctx, &envelope{"old"}))
+		v := must(collections.NewVecClient[*envelope](l.Node(1), "v"))
+		timedOut := false
+		onDecode.Store(new(func(text string) {
+			if text == "old" && !timedOut {
+				_, err := v.PushBack(l.within(100*time.Millisecond), &envelope{"other"})
+				timedOut = err != nil
+			}
+		}))
+		defer onDecode.Store(nil)
+		start := time.Now()
+		must(v.PopFront(collections.WithIdempotencyKey(l.ctx, "k")))
+		if took := time.Since(start); !timedOut || took > time.Second {
+			t.Errorf("the pop takes %v; a write has timed out: %v", took, timedOut)
+		}
+	})
+}
+
 func TestPopWithKeyDoesNotStarve(t *testing.T) {
 	eachPop(t, func(t *testing.T, l *lab, p poppable) {
 		p.push("old")
