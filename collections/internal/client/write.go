@@ -55,6 +55,9 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 			return err
 		}
 	}
+	if first := &x.Commands[0]; first.Turn != 0 && first.Since != 0 { // the member may delay the calls in the gate for this one
+		return cl.submitAdmitted(ctx, x)
+	}
 	pass, ok := cl.writes.EnterShare(ctx, cl.Lifetime.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()), writeShare(x.Commands, cl.memberRTT()))
 	if !ok {
 		return cl.awaitOnline(ctx)

@@ -24,10 +24,9 @@ import (
 // a turn instead, for which the members delay their other writes.
 
 const (
-	// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition.
+	// maxPopRounds is the number of conditional pops of a handle that a pop makes or waits for before it omits the condition. A pop
+	// with an identity takes a turn after so many conflicts.
 	maxPopRounds = 3
-	// conflictsBeforeTurn is the number of conflicts after which a pop with an identity takes a turn.
-	conflictsBeforeTurn = 10
 	// maxTurnConflicts ends a turn that cannot succeed because members of v0.14 keep writing. Other members need up to three
 	// attempts to learn of the turn and finish their writes in flight.
 	maxTurnConflicts = 5
@@ -77,14 +76,14 @@ func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange
 		res, version, err := c.readAndRemove(ctx, cmd, true)
 		c.popRounds.Add(1)
 		<-c.popTurn
-		if mustRetry(res, err) && conflicts%conflictsBeforeTurn == 0 {
+		if cmd.Identity != nil && mustRetry(res, err) && conflicts%maxPopRounds == 0 {
 			res, version, err = c.removeInTurn(ctx, cmd)
 		}
 		if !mustRetry(res, err) {
 			return res, version, err
 		}
 		if conflicts > maxPopRounds { // the next attempt reports a canceled context
-			c.Backend.Sleep(ctx, ConflictBackoff.Delay(conflicts-1, rand.Float64()))
+			c.Backend.Sleep(ctx, ConflictBackoff.Delay(conflicts, rand.Float64()))
 		}
 	}
 }

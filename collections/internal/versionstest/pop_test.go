@@ -198,7 +198,7 @@ func TestPopDoesNotStarveAfterMismatch(t *testing.T) {
 
 // If the pop put the element back, its key would stay recorded as a success.
 func TestPopWithKeyPutsNothingBack(t *testing.T) {
-	for _, race := range []int{4, 11} { // the latter coincides with the first attempt in the wait queue
+	for _, race := range []int{2, 4} { // the latter coincides with the first attempt in the wait queue
 		t.Run(fmt.Sprint(race), func(t *testing.T) {
 			eachPop(t, func(t *testing.T, l *lab, p poppable) {
 				p.push("old")
@@ -219,19 +219,19 @@ func TestStuckPopDelaysWritesOnce(t *testing.T) {
 		p.len() // the replica has applied the push
 		var delays []time.Duration
 		onDecode.Store(new(func(string) {
-			for len(delays) < 14 {
+			for len(delays) < 7 {
 				start := time.Now()
 				p.push(fmt.Sprint("old", len(delays)))
 				p.len()
 				delays = append(delays, time.Since(start).Round(time.Second))
-				if len(delays) < 12 {
+				if len(delays) < 5 {
 					return
 				}
 			}
 		}))
 		defer onDecode.Store(nil)
 		must(p.pop(collections.WithIdempotencyKey(l.ctx, "k")))
-		if want := append(make([]time.Duration, 11), 4*time.Second, 0, 0); !slices.Equal(delays, want) {
+		if want := append(make([]time.Duration, 4), 4*time.Second, 0, 0); !slices.Equal(delays, want) {
 			t.Errorf("the pushes take %v, want %v", delays, want)
 		}
 	})
@@ -254,6 +254,33 @@ func TestPopInTurnAfterTimedOutWrite(t *testing.T) {
 		must(v.PopFront(collections.WithIdempotencyKey(l.ctx, "k")))
 		if took := time.Since(start); !timedOut || took > time.Second {
 			t.Errorf("the pop takes %v; a write has timed out: %v", took, timedOut)
+		}
+	})
+}
+
+// The writes that wait for the pop occupy all calls that its client may have in flight.
+func TestPopInTurnOnBusyClient(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		must(must(collections.NewVec[*envelope](l.Node(0), "v")).PushBack(l.ctx, &envelope{"old"}))
+		v := must(collections.NewVecClient[*envelope](l.Node(1), "v"))
+		var pushers sync.WaitGroup
+		defer pushers.Wait()
+		reads := 0
+		onDecode.Store(new(func(text string) {
+			if text != "old" || reads == 5 {
+				return
+			}
+			reads++
+			for range max(1, reads/5*1100) { // the fifth read is the first for which the member delays writes
+				pushers.Go(func() { must(v.PushBack(l.ctx, &envelope{"other"})) })
+			}
+			time.Sleep(100 * time.Millisecond)
+		}))
+		defer onDecode.Store(nil)
+		start := time.Now()
+		must(v.PopFront(collections.WithIdempotencyKey(l.ctx, "k")))
+		if took := time.Since(start); took > 2*time.Second {
+			t.Errorf("the pop takes %v", took)
 		}
 	})
 }
