@@ -224,10 +224,15 @@ func TestPopWithKeyReadsFirst(t *testing.T) {
 func TestAnyValueMayEmbedPrivateHelper(t *testing.T) {
 	type counter struct {
 		sync.Mutex
-		N int
+		N     int
+		At    time.Time `json:",omitzero"`
+		Extra any
 	}
-	if text, err := (coding.AnyCoder{}).Append(nil, &counter{N: 1}); string(text) != `{"N":1}` {
+	if text, err := (coding.AnyCoder{}).Append(nil, &counter{N: 1, Extra: []any{struct{}{}, time.Time{}}}); string(text) != `{"Extra":[{},"0001-01-01T00:00:00Z"],"N":1}` {
 		t.Errorf("got %s and %v", text, err)
+	}
+	if text, err := (coding.AnyCoder{}).Append(nil, &counter{Extra: errors.New("text")}); err == nil {
+		t.Errorf("an error is stored as %s", text)
 	}
 }
 
