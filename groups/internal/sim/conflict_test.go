@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/cryptotest"
@@ -20,8 +21,14 @@ type twoHistories struct {
 
 // newTwoHistories bootstraps two histories that name a merge policy, and then connects them. onDisk has an element for each history.
 func newTwoHistories(t *testing.T, expect int, onDisk [2]bool) *twoHistories {
+	return newTunedHistories(t, expect, onDisk, nil)
+}
+
+// newTunedHistories is like newTwoHistories, and sets World.Tune.
+func newTunedHistories(t *testing.T, expect int, onDisk [2]bool, tune func(*core.Config)) *twoHistories {
 	cryptotest.SetGlobalRandom(t, 1)
 	s := emptyFixture(t, 1)
+	s.Tune = tune
 	s.Program, s.NamesMergePolicy = "1", true
 	s.partition(func(i int) int { return i / 2 }, 4)
 	for i := range 4 {
@@ -251,5 +258,34 @@ func TestJoinDuringConflict(t *testing.T) {
 		case configured == nil && (!s.HistoryID.IsZero() || len(s.Conflicts) != 2 || !strings.Contains(s.Reason, "history conflict")):
 			t.Errorf("the member is in history %x: %s", s.HistoryID[:5], s.Reason)
 		}
+	}
+}
+
+// A member keeps the temporary copy of the losing history until its own disk has the merged state. It installs a snapshot
+// before the disk has synced it.
+func TestAbsorptionIsReportedAfterSync(t *testing.T) {
+	x := newTunedHistories(t, 2, [2]bool{true, true}, compactEagerly)
+	x.stayApart()
+	slow := x.follower(1)
+	slow.disk.setSyncTime(time.Second)
+	winner := x.nodes[0]
+	q := &core.Request{Kind: core.RequestMerge, History: x.second, Host: func(core.Response) {}}
+	winner.do(func() { winner.eng.HandleRequest(winner.clock(), q) })
+	x.within(time.Minute, "the absorption", func() bool { return len(winner.Log) == 3 })
+	absorbed := winner.appliedIndex
+	for !x.Until(50*time.Millisecond, func() bool { return hasEvent(slow, core.EventAbsorptionStored) }) {
+		if x.calls > 1000 {
+			t.Fatal("the member reports no absorption")
+		}
+		x.calls++
+		x.Submit(winner, &Op{ID: x.calls, Register: "x", Call: fmt.Sprintf("%d:a x 1", x.calls)}, nil) // the winner keeps compacting its log
+	}
+	slow.disk.ops = slow.disk.ops[:slow.disk.synced]
+	x.Crash(slow, false)
+	x.partition(func(i int) int { return i }, 4)
+	restarted := x.Start(slow.Index, core.Normal, 2)
+	x.Run(10 * time.Second)
+	if id, last := restarted.Status.HistoryID, restarted.disk.open.syncedIndex; id != x.first || last < absorbed {
+		t.Errorf("after a power failure, the member has history %x up to index %d, want %x up to %d", id[:5], last, x.first[:5], absorbed)
 	}
 }
