@@ -77,6 +77,24 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing", alertname="MosaikAllNodesDown"})', eval_time: 14m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'ALERTS', eval_time: 16m, exp_samples: []}
 
+  - name: all pods are replaced; the new ones crash in one network and start in another, and a third network is removed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="shop", instance="pod1"}', values: '1x9 stale'}
+      - {series: 'mosaik_node_info{job="shop", instance="pod1", network="shop"}', values: '1x9 stale'}
+      - {series: 'up{job="shop", instance="pod2"}', values: '_x13 0x120'}
+      - {series: 'up{job="mail", instance="pod3"}', values: '1x9 stale'}
+      - {series: 'mosaik_node_info{job="mail", instance="pod3", network="mail"}', values: '1x9 stale'}
+      - {series: 'up{job="mail", instance="pod4"}', values: '_x10 0 1x120'}
+      - {series: 'mosaik_node_info{job="mail", instance="pod4", network="mail"}', values: '_x11 1x120'}
+      - {series: 'up{job="wiki", instance="pod5"}', values: '1x9 stale'}
+      - {series: 'mosaik_node_info{job="wiki", instance="pod5", network="wiki"}', values: '1x9 stale'}
+    promql_expr_test:
+      - expr: 'group by (alertname, network) (count_over_time(ALERTS{alertstate="firing"}[2h]))'
+        eval_time: 2h
+        exp_samples: [{labels: '{alertname="MosaikAllNodesDown", network="shop"}', value: 1}]
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 2h, exp_samples: [{labels: '{}', value: 1}]}
+
   - name: HTTP servers fail or deny requests, while another has missing keys, timeouts, rare denials and a brief outage
     interval: 1m
     input_series:

@@ -224,10 +224,17 @@ groups:
           group by (job, instance, network) (mosaik_node_info)
           or on (job, instance) (instance:mosaik_node:seen and on (job, instance) up)
 
+      # The same for jobs, because a replaced pod is a new target, which may never report a node. Its job has no targets
+      # in between.
+      - record: job:mosaik_node:seen
+        expr: |
+          group by (job, network) (mosaik_node_info)
+          or on (job) (job:mosaik_node:seen and on (job) max_over_time(up[1h]))
+
       # MosaikGroupOffline cannot fire when no node is left to report its groups.
       - alert: MosaikAllNodesDown
         expr: |
-          group by (network) (instance:mosaik_node:seen)
+          group by (network) (instance:mosaik_node:seen or job:mosaik_node:seen and on (job) max by (job) (up) == 0)
           unless on (network) (instance:mosaik_node:seen and on (job, instance) up == 1)
         for: 2m
         labels: {severity: critical}
