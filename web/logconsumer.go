@@ -105,6 +105,7 @@ type failedItems struct {
 
 var (
 	seekParam     = param{"to", stringParam, "The new position: " + positionSyntax + "."}
+	commitParam   = param{"offset", uint64Param, "Offset of the last processed item."}
 	orderByParam  = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
 	stopParam     = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group."}
 	existingParam = param{"existing", boolParam, "Respond with 404 instead of creating the consumer. Send it after the first response, so that a deleted consumer does not repeat the log."}
@@ -117,11 +118,12 @@ func cursorRoutes() []*route {
 	return []*route{
 		{method: "GET", path: cursor, summary: "Show the progress of a cursor", serve: showCursor, response: cursorInfo{}, params: []param{strongParam, timeoutParam}},
 		{method: "DELETE", path: cursor, summary: "Delete a cursor", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekConsumer, response: outcome{}, params: []param{seekParam, timeoutParam}},
+		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekConsumer, response: outcome{},
+			params: []param{seekParam, timeoutParam}, required: []param{seekParam}},
 		{method: "POST", path: cursor + "/acquire", summary: "Become the reader of a cursor; responds with 409 if it does not become free in time", serve: acquireCursor, response: heldCursor{}, claims: true,
 			params: []param{leaseParam, waitParam, existingParam, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/commit", summary: "Store that an item and all earlier items are processed, and extend the lease", serve: commitCursor, response: outcome{}, repeatable: true,
-			params: []param{{"offset", uint64Param, "Offset of the last processed item."}, timeoutParam}},
+			params: []param{commitParam, timeoutParam}, required: []param{commitParam}},
 		{method: "POST", path: cursor + "/leases/{id}/extend", summary: "Extend the lease of a cursor", serve: extendCursor, response: outcome{}, repeatable: true,
 			params: []param{leaseParam, {waitParam.name, durationParam, "How long the server may wait in order to extend the leases of several cursors with one write. The default is not to wait."}, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/release", summary: "Release a cursor", serve: releaseCursor, response: outcome{}, params: wait},
@@ -134,7 +136,8 @@ func workerRoutes() []*route {
 	return []*route{
 		{method: "GET", path: group, summary: "Show the progress of a worker group", serve: showWorkers, response: workersInfo{}, params: read},
 		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, stopParam, timeoutParam}},
+		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{},
+			params: []param{seekParam, orderByParam, stopParam, timeoutParam}, required: []param{seekParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
 			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, existingParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/batch", summary: "Extend, complete and claim several jobs without waiting", serve: runItemBatch, request: jobBatch{}, response: itemBatchResult{},
@@ -149,7 +152,8 @@ func workerRoutes() []*route {
 			}},
 		{method: "POST", path: group + "/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
-		{method: "POST", path: group + "/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, response: stableID{}, repeatable: true, params: []param{itemTimeParam, timeoutParam}},
+		{method: "POST", path: group + "/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, response: stableID{}, repeatable: true,
+			params: []param{itemTimeParam, timeoutParam}, required: []param{itemTimeParam}},
 		{method: "GET", path: group + "/jobs/failed", summary: "List the dead letters", serve: listFailedItems, response: failedItems{}, neverStale: true,
 			params: []param{{"after", uint64Param, "Start after this offset. Pass the next field of the previous page."}, limitParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/failed/retry", summary: "Make one or all dead letters ready", serve: retryFailedItems, response: outcome{},

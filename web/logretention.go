@@ -25,7 +25,7 @@ func retentionRoutes() []*route {
 		{method: "PATCH", path: "api/logs/{name}/retention", summary: "Change the given retention settings; with keep_unread, a full log rejects appends with 507", serve: setRetention,
 			request: retentionChange{}, response: outcome{}, params: []param{initialParam, timeoutParam}},
 		{method: "POST", path: "api/logs/{name}/trim", summary: "Remove the items before a position, including unread items", serve: trimLog, response: outcome{},
-			params: []param{beforeParam, timeoutParam}},
+			params: []param{beforeParam, timeoutParam}, required: []param{beforeParam}},
 	}
 }
 

@@ -74,7 +74,7 @@ func mapRoutes() []*route {
 		{method: "POST", path: "api/maps/{name}/{key}/add", summary: "Add the number in the request body to the value of a key", serve: addToEntry, request: numberValue{}, response: outcome{},
 			params: []param{ttlParam, timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/delete-prefix", summary: "Remove the keys with a prefix atomically", serve: deletePrefix, response: outcome{},
-			params: []param{requiredPrefixParam, timeoutParam}},
+			params: []param{requiredPrefixParam, timeoutParam}, required: []param{requiredPrefixParam}},
 		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap], response: outcome{},
 			params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/txn", summary: "Add to, put and delete several keys atomically; responds with 412 if a condition does not hold", serve: applyTransaction, request: transaction{}, response: outcome{},

@@ -135,7 +135,7 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	}
 	for _, p := range r.params {
 		query := object{"name": p.name, "in": "query", "description": p.description, "schema": p.kind.schema()}
-		if p == requiredPrefixParam {
+		if slices.Contains(r.required, p) {
 			query["required"] = true
 		}
 		params = append(params, query)

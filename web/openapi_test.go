@@ -149,3 +149,47 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 		}
 	}
 }
+
+// The document marks the query parameters as required whose absence the server reports, and allows null where the server sends it.
+func TestOpenAPIRequiredAndNull(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "x"))
+		must[*collections.Log[int]](t)(collections.NewLog[int](program, "x"))
+		c := serve(t, gateway)
+		c.want(200, `"sequence":null`, "GET", "api/logs/x/sequence?source=s", "")
+		text := c.want(200, `"sequence":{"anyOf":[{"minimum":0,"type":"integer"},{"type":"null"}]}`, "GET", "api/openapi.json", "")
+		var doc struct {
+			Paths map[string]map[string]struct {
+				Parameters []struct {
+					Name, In string
+					Required bool
+				}
+			}
+		}
+		if err := json.Unmarshal([]byte(text), &doc); err != nil {
+			t.Fatal(err)
+		}
+		fill := strings.NewReplacer("{name}", "x", "{cursor}", "c", "{group}", "g", "{id}", "1.a")
+		for _, r := range routes() {
+			if r.kind != logKind && r.kind != mapKind || r.stream != nil || strings.Contains(r.path, keySegment) {
+				continue
+			}
+			var failure problem
+			_, body := c.do(r.method, fill.Replace(r.path), "")
+			_ = json.Unmarshal([]byte(body), &failure) // other responses name no field
+			var required []string
+			isMissing := false
+			for _, p := range doc.Paths["/"+r.path][strings.ToLower(r.method)].Parameters {
+				isMissing = isMissing || p.In == "query" && p.Name == failure.Field
+				if p.In == "query" && p.Required {
+					required = append(required, p.Name)
+				}
+			}
+			if isMissing && !slices.Contains(required, failure.Field) || failure.Code == "" && required != nil {
+				t.Errorf("%s %s requires %v, and responds with %s", r.method, r.path, required, body)
+			}
+		}
+	})
+}

@@ -16,9 +16,10 @@ type route struct {
 	path      string // relative to the prefix, such as "api/maps/{name}/{key}"
 	summary   string // for the OpenAPI document
 	params    []param
-	request   any    // a value of the request body's type; nil if there is no body
-	response  any    // a value of the response body's type
-	noContent string // description of the 204 response; empty if the route has none
+	required  []param // those of params without which a request fails
+	request   any     // a value of the request body's type; nil if there is no body
+	response  any     // a value of the response body's type
+	noContent string  // description of the 204 response; empty if the route has none
 	serve     func(context.Context, *call) (response, error)
 	// stream is set instead of serve by routes that write the response themselves.
 	stream func(http.ResponseWriter, *call) error

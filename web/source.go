@@ -154,7 +154,7 @@ func sourceRoutes() (routes []*route) {
 			&route{method: "GET", path: path + "/list", summary: "List the sources of sequence numbers by name", serve: listSources, response: sourcePage{}, neverStale: true,
 				params: []param{{"after", stringParam, "Start after this name. Pass the next field of the previous page."}, limitParam, timeoutParam}},
 			&route{method: "POST", path: path + "/delete", summary: "Delete a source, so that its numbers are accepted again", serve: deleteSource, response: outcome{},
-				params: []param{{sourceParam.name, stringParam, "Name of the source."}, timeoutParam}})
+				params: []param{sourceParam, timeoutParam}, required: []param{sourceParam}})
 	}
 	return routes
 }

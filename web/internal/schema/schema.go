@@ -91,10 +91,14 @@ func (s *Set) structRef(t reflect.Type) object {
 			if f.Anonymous || !f.IsExported() || tag == "" || tag == "-" || properties[tag] != nil && len(f.Index) > 1 {
 				continue
 			}
-			if properties[tag] == nil && !strings.Contains(options, "omit") {
+			isAlwaysWritten := !strings.Contains(options, "omit")
+			if properties[tag] == nil && isAlwaysWritten {
 				required = append(required, tag)
 			}
 			properties[tag] = s.typeSchema(f.Type)
+			if isAlwaysWritten && f.Type.Kind() == reflect.Pointer {
+				properties[tag] = object{"anyOf": []any{properties[tag], object{"type": "null"}}}
+			}
 		}
 		s.schemas[name] = object{"type": "object", "properties": properties, "required": required}
 	}
