@@ -74,3 +74,15 @@ func TestGunicornPreload(t *testing.T) {
 	}
 	visitors.Wait()
 }
+
+// Under gevent, a fork copies all greenlets, but no claim. The functions in testdata/greenlets.py describe the cases.
+func TestForkUnderGevent(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, 1, "")
+	program := pythonWith(t, "gevent==26.9.0")
+	for _, name := range []string{"consumers", "waiters", "forking_handlers"} {
+		t.Run(name, func(t *testing.T) {
+			s.scriptWith(t, program, "greenlets", name).Finish()
+		})
+	}
+}

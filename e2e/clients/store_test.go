@@ -75,6 +75,15 @@ func (s *store) script(t *testing.T, c client, url, script string, args ...strin
 	return proctest.Start(t, cmd)
 }
 
+// scriptWith starts a script for the first node with an interpreter that pythonWith has returned.
+func (s *store) scriptWith(t *testing.T, program, script string, args ...string) *proctest.Process {
+	t.Helper()
+	cmd := python.command(t, s.nodes[0].url, script, args...)
+	cmd.Path, cmd.Args[0] = program, program // Python finds its virtual environment by this name.
+	cmd.Env = append(cmd.Env, "MOSAIK_WEB_TOKEN="+token)
+	return proctest.Start(t, cmd)
+}
+
 func (p *process) start() {
 	t := p.store.t
 	t.Helper()

@@ -14,7 +14,28 @@ const [urls, original] = [[], fetch];
 globalThis.fetch = (url, options) => (urls.push(String(url)), original(url, options));
 const count = (part) => urls.filter((url) => url.includes(part)).length;
 
+const storedValues = async () => new Map([...(await stored())].map(([offset, item]) => [offset, item.value]));
+
+// The proxy loses a response to the request with the marker, and rejects its retries.
+async function rejectedRetries() {
+  const values = [...times(20, (i) => i), "marker"];
+  const spans = await Promise.all(values.map((value) => log.append(value)));
+  equal(await storedValues(), new Map(spans.map((span, i) => [span.first, values[i]])));
+}
+
 const cases = {
+  applied_before_rejection: rejectedRetries,
+  delayed_beyond_rejection: rejectedRetries,
+
+  // An item that is nested too deeply fails alone. The proxy loses a response to the request with the marker.
+  async bad_neighbor() {
+    const values = [...times(20, (i) => i), "marker", JSON.parse("[".repeat(120) + "]".repeat(120))];
+    const spans = await Promise.all(values.map((value) => log.append(value).catch((e) => e)));
+    const { code, effect } = spans.pop();
+    equal([code, effect], ["invalid_argument", "none"]);
+    equal(await storedValues(), new Map(spans.map((span, i) => [span.first, values[i]])));
+  },
+
   // Concurrent appends share requests, and each gets its own offsets and keeps its trace.
   async shared() {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" };

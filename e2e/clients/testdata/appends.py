@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import json
 import logging
 import sys
 import threading
@@ -151,6 +152,24 @@ async def own_errors() -> None:
     assert 8 <= len(accepted) <= 10, len(accepted)
     equal(stored(), accepted)
     equal({(type(r), r.effect) for r in results if isinstance(r, mosaik.Error)}, {(mosaik.LogFullError, "none")})
+
+
+async def bad_neighbor() -> None:
+    """An item that is nested too deeply fails alone. The proxy loses a response to the request with the marker."""
+    values = [*range(20), "marker", json.loads("[" * 120 + "]" * 120)]
+    *spans, invalid = await asyncio.gather(*map(log.append, values), return_exceptions=True)
+    assert isinstance(invalid, mosaik.Error) and (invalid.code, invalid.effect) == ("invalid_argument", "none"), invalid
+    equal(stored(), {getattr(span, "first", span): value for span, value in zip(spans, values, strict=False)})
+
+
+async def applied_before_rejection() -> None:
+    """The proxy rejects the retries of a valid shared request."""
+    values = [*range(20), "marker"]
+    spans = await asyncio.gather(*map(log.append, values))
+    equal(stored(), {span.first: value for span, value in zip(spans, values, strict=True)})
+
+
+delayed_beyond_rejection = applied_before_rejection
 
 
 async def own_cancellation() -> None:

@@ -4,6 +4,7 @@
 // is sent at the end of this turn of the event loop. So no append waits for a batch to fill.
 
 import { isTemporary, MosaikError, withUnknownEffect } from "./errors.mjs";
+import { WriteKey } from "./keys.mjs";
 import { connectionReusable } from "./platform.mjs";
 import { onAbort } from "./signals.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
@@ -58,7 +59,7 @@ class AppendBatch {
     if (appends.length < 2) return appends[0]?.resolve(0);
     try {
       const json = `[${appends.map((append) => append.json.slice(1, -1)).join(",")}]`;
-      let { first } = await transport.ask({ method, path, headers, json, signal: this.#abandoned.signal });
+      let first = await firstOffset(transport, { method, path, headers, json, signal: this.#abandoned.signal });
       for (const append of appends) {
         append.resolve(first);
         first += append.count;
@@ -71,6 +72,29 @@ class AppendBatch {
         else append.reject(e instanceof MosaikError ? copyOfError(e) : e);
       }
     }
+  }
+}
+
+/**
+ * Send the request of a batch, and return its first offset.
+ * @param {Transport} transport @param {APIRequest} request @returns {Promise<number>}
+ */
+async function firstOffset(transport, request) {
+  const key = new WriteKey();
+  try {
+    return (await transport.ask({ ...request, key })).first;
+  } catch (e) {
+    if (!(e instanceof MosaikError) || e.effect !== "unknown" || isTemporary(e)) throw e;
+    // One attempt was rejected, but a server with other limits may have applied one whose response was lost. An empty append
+    // with the same key gets the offsets of that attempt, or keeps it from being applied.
+    const { first, last } = await transport.ask({ ...request, key, json: "[]" }).catch((unsettled) => {
+      throw withUnknownEffect(unsettled);
+    });
+    if (last >= first) return first;
+    e.effect = "none";
+    throw e;
+  } finally {
+    key.release();
   }
 }
 

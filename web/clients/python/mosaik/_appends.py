@@ -8,12 +8,14 @@ batch to fill, and the cancellation of a caller does not affect the others.
 import asyncio
 import contextlib
 import copy
+import dataclasses
 import enum
 import threading
 import time
 
 from ._attempts import Request
 from ._errors import Error, is_temporary
+from ._keys import WriteKey
 from ._limits import blocks_event_loop
 from ._runtime import Flag, Latch, Runtime, process_id
 from ._transport import Transport
@@ -130,7 +132,7 @@ class _SharedLog:
             body = b"[" + b",".join([append.body[1:-1] for append in appends]) + b"]"
             # The sender must not log, because a caller can be a logging handler, which holds its lock while it waits.
             request = Request("POST", self._path, body=body, headers=self._headers, stop=batch.abandoned, quiet=True)
-            offset = (await self._transport.ask(request))["first"]
+            offset = await self._first_offset(request)
             for append in appends:
                 append.first, offset = offset, offset + append.count
         except Exception as e:  # The callers raise it.
@@ -141,6 +143,28 @@ class _SharedLog:
         finally:
             for append in appends:
                 append.done.set()
+
+    async def _first_offset(self, request: Request) -> int:
+        """Send the request of a batch, and return its first offset."""
+        key = WriteKey()
+        try:
+            return int((await self._transport.ask(dataclasses.replace(request, key=key)))["first"])
+        except Error as e:
+            if e.effect != "unknown" or is_temporary(e):
+                raise
+            # One attempt was rejected, but a server with other limits may have applied one whose response was lost.
+            # An empty append with the same key gets the offsets of that attempt, or keeps it from being applied.
+            try:
+                span = await self._transport.ask(dataclasses.replace(request, key=key, body=b"[]"))
+            except Error as unsettled:
+                unsettled.effect = "unknown"
+                raise
+            if span["last"] >= span["first"]:
+                return int(span["first"])
+            e.effect = "none"
+            raise
+        finally:
+            key.release()
 
 
 # The key has the client, the path, the trace and the event loop. It also has the process, because a forked child lacks

@@ -22,11 +22,12 @@ from ._admission import Admission, Lane
 from ._cluster import Cluster
 from ._encoding import decoded, duration_string, query_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
+from ._greenlets import stop_if_copied
 from ._http import Exchange, Server
 from ._keys import WriteKey
 from ._limits import Permit, hedge_permit
 from ._link import MIN_RATE, SMALL_BODY
-from ._runtime import POLL_INTERVAL, Flag, LagMeter, Stopwatch
+from ._runtime import POLL_INTERVAL, Flag, LagMeter, Stopwatch, process_id
 from ._shutdown import Shutdown
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
@@ -231,6 +232,7 @@ class Attempts:
                     if not self._count or await self._prepare_retry(now):
                         if cluster.token.needs_read(self._rejected_token):
                             await cluster.token.read(cluster.runtime.suspends)
+                        self._check_process()
                         self._start()
                     continue
                 until = self._deadline
@@ -270,6 +272,12 @@ class Attempts:
                 self._release_hedge_permits(0)
             if self._key is not request.key:
                 self._key.release()
+
+    def _check_process(self) -> None:
+        """Raise an Error if a fork has copied a write, as under gevent. Both processes would get the same result."""
+        stop_if_copied()
+        if self._write and self._key.owner != process_id():
+            raise Error("canceled", "the process has forked during the call, which continues in the parent", "unknown")
 
     def _check_stop(self) -> None:
         """Raise an exception if the stop flag or the shutdown ends the request."""

@@ -17,7 +17,7 @@ from ._events import Event
 from ._functions import FunctionServer
 from ._network import AsyncNetwork
 from ._pool import StopEvent
-from ._runtime import BLOCKING, iterate_blocking, run_blocking
+from ._runtime import BLOCKING, iterate_blocking, run_blocking, run_consumer
 from ._signals import stop_on_signals
 
 
@@ -193,7 +193,9 @@ class Network:
         serve waits during outages, and drains like Queue.run_pool.
         """
         with stop_on_signals(stop) as event:
-            run_blocking(FunctionServer(self._core._transport, name, function).run(workers, grace_period, event))
+            run_consumer(
+                lambda: FunctionServer(self._core._transport, name, function).run(workers, grace_period, event)
+            )
 
     def status(self) -> dict[str, Any]:
         """Return the status of the network: nodes, groups, streams, functions, problems and events."""

@@ -14,7 +14,7 @@ from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec
 from ._jobs import AsyncJobSource, AsyncQueue
 from ._pool import StopEvent
-from ._runtime import iterate_blocking, run_blocking
+from ._runtime import iterate_blocking, run_blocking, run_consumer
 from ._signals import stop_on_signals
 
 
@@ -184,7 +184,7 @@ class JobSource:
             workers, lease, timeout, grace_period, processes, max_jobs_per_child, on_child_start, on_child_exit
         )
         with stop_on_signals(stop) as event:
-            run_blocking(JobPool(self._core, lambda job: handler(Job(job)), options).run(event))
+            run_consumer(lambda: JobPool(self._core, lambda job: handler(Job(job)), options).run(event))
 
 
 class Queue(Collection[AsyncQueue], JobSource):

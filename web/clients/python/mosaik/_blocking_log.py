@@ -8,7 +8,7 @@ from typing import Any
 from ._blocking_jobs import JobSource
 from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Position, Span
 from ._pool import StopEvent
-from ._runtime import iterate_blocking, run_blocking
+from ._runtime import iterate_blocking, run_blocking, run_consumer
 
 
 class Log:
@@ -215,7 +215,7 @@ class Cursor(Consumer):
         the batch is delivered again. An asynchronous handler is canceled 25 s after the stop, or at once if the cursor
         is lost or run is canceled.
         """
-        run_blocking(self._core.run(handler, batch_size=batch_size, stop=stop))
+        run_consumer(lambda: self._core.run(handler, batch_size=batch_size, stop=stop))
 
     def __enter__(self) -> Cursor:
         return Cursor(run_blocking(self._core.__aenter__()))

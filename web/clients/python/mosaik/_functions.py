@@ -12,7 +12,7 @@ from ._errors import Error, error_message, is_missing, is_temporary, log_failure
 from ._failures import worker_header
 from ._leases import Claim
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
-from ._runtime import Flag, HandlerCanceledError, Stopwatch
+from ._runtime import Flag, HandlerCanceledError, Stopwatch, exit_if_forked, process_id
 from ._shutdown import Shutdown
 from ._transport import MAX_WAIT, Transport
 
@@ -88,8 +88,11 @@ class FunctionServer:
                 value = await call_guarded(self._transport.runtime, lambda: self._function(call.argument), canceled)
             finally:
                 self._pool.handler_ended(call)
+            exit_if_forked(call.claim.owner)
             await self._send(call, {"value": value})
         except BaseException as e:
+            if call.claim.owner != process_id():  # The function has forked, and the parent sends its result.
+                raise
             if isinstance(e, Error):
                 error = {"code": e.code if isinstance(e.code, str) else "unknown", "message": error_message(e.message)}
             elif isinstance(e, HandlerCanceledError):

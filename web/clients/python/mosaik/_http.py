@@ -144,6 +144,8 @@ class Exchange:
 
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
+        if self.owner != process_id():  # Under gevent, another greenlet can fork at any wait, even in is_readable.
+            raise ConnectionError("the connection belongs to the parent process")
         try:
             if self.starts_tls and not self.status:  # Session tickets arrive before the first response.
                 with openssl_lock():

@@ -5,7 +5,6 @@ import contextlib
 import dataclasses
 import json
 import math
-import os
 import sys
 import threading
 import time
@@ -20,7 +19,7 @@ from ._errors import PermanentError, Snooze, logger
 from ._handlers import call_handler, complete_job, report_failure
 from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
 from ._processes import ChildProgram, PoolBrokenError, ProcessRunner
-from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
+from ._runtime import AsyncFlag, Flag, HandlerCanceledError, exit_if_forked, process_id
 from ._shutdown import Shutdown
 from ._transport import Transport
 
@@ -134,8 +133,7 @@ class JobPool:
             if isinstance(e, PoolBrokenError) or not isinstance(e, Exception):
                 raise
         else:
-            if claim.owner != process_id():  # The handler has forked, and has returned in both processes.
-                os._exit(0)
+            exit_if_forked(claim.owner)
             if running.failed:
                 await self._accept_late(job, value)
             elif not claim.stopped.is_set():

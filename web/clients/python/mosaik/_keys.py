@@ -41,6 +41,7 @@ class WriteKey:
 
     def __init__(self, may_use_slot: bool = True) -> None:
         self.text = "" if may_use_slot else random_key()
+        self.owner = process_id()  # the only process that may send it
         self.in_slot = False  # the attempts ask the server to use the slot
         self.sent = False  # an attempt has started
         self.uncertain = False  # an attempt without a response may have been applied

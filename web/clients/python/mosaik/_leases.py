@@ -66,7 +66,8 @@ class Claim:
             await self.transport.clean_up(request)
 
         self.stopped.set()
-        await self.transport.runtime.shield(end())
+        if self.owner == process_id():  # The interruption of a forked child must not end its parent's claim.
+            await self.transport.runtime.shield(end())
 
     async def confirm(self) -> None:
         """Renew the lease if a renewal is due, as after a long wait. Raise an Error if the work must not start."""

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from ._attempts import StoppedError
+from ._greenlets import stop_if_copied
 from ._runtime import POLL_INTERVAL, Flag, Runtime
 from ._shutdown import Shutdown
 
@@ -110,6 +111,7 @@ class Pool[T]:
                 self._supervise()
                 await self._await_next_check(stop)
         finally:
+            stop_if_copied()  # The parent drains its workers.
             self.draining.set()
             self._shutdown.start(grace_period)
             try:

@@ -10,7 +10,6 @@ import contextlib
 import dataclasses
 import json
 import math
-import os
 import selectors
 import socket
 import time
@@ -22,11 +21,12 @@ from ._claimed_job import AsyncJob, JobClaimer
 from ._encoding import encoded
 from ._errors import Snooze, error_message, log_failure, logger
 from ._fork_server import NOT_STARTED, ChildProcess, ForkServer, flush_output
+from ._greenlets import stop_if_copied
 from ._handlers import call_handler, complete_job, report_failure
 from ._leases import Claim
 from ._libraries import close_old_async_connections, detach_from_parent, finalize_child, flush_buffers
 from ._orphans import JobStart
-from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, process_id, run_blocking
+from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, exit_if_forked, process_id, run_blocking
 
 _KILL_TIMEOUT = 1.0  # seconds to wait for a killed child, which may be stuck in the kernel
 _CHILD_EXIT_TIMEOUT = 5.0  # seconds after which a child that was asked to exit is killed
@@ -105,6 +105,7 @@ class ProcessRunner:
 
     async def close(self) -> None:
         """End all children."""
+        stop_if_copied()  # They belong to the parent.
         with contextlib.closing(self._server):
             self.retire_idle()
             await self.await_exits()
@@ -203,8 +204,7 @@ class _ChildWorker:
                     started = True
                 result = self._complete(self._process(json.loads(line)))
                 flush_output()
-                if self._owner != process_id():  # The handler has forked, and has returned in both processes.
-                    os._exit(0)
+                exit_if_forked(self._owner)
                 job_start.clear()
                 self._channel.sendall(b'{"value":' + result + b"}\n")
         except BaseException as e:

@@ -19,6 +19,8 @@ import types
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Protocol
 
+from ._greenlets import killed_by_fork, run_confined, stop_if_copied
+
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
 _MAX_CHECK_GAP = 0.2  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
 _MAX_LAG = 30.0  # seconds that a LagMeter reports in total, so that an overloaded program still ends
@@ -223,23 +225,30 @@ class Runtime(abc.ABC):
 
 class BlockingRuntime(Runtime):
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
-        return select_sockets(wanted, timeout)
+        try:
+            return select_sockets(wanted, timeout)
+        finally:
+            stop_if_copied()
 
     async def wait_flag(self, flag: Flag, timeout: float) -> bool:
-        return flag.wait(timeout)
+        try:
+            return flag.wait(timeout)
+        finally:
+            stop_if_copied()
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
-        thread, owner = threading.Thread(target=run_blocking, args=(work,), name=name, daemon=True), process_id()
-        thread.start()
+        thread, owner = _start_thread(lambda: work, name), process_id()
 
         async def join() -> None:
             if owner == process_id():  # A forked child has only the thread that forked.
                 thread.join()
+            stop_if_copied()
 
         return join
 
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
-        result = handler()
+        with killed_by_fork():
+            result = handler()
         if isinstance(result, types.CoroutineType):
             result.close()
             raise TypeError("the handler is a coroutine function: use mosaik.connect_async")
@@ -249,7 +258,7 @@ class BlockingRuntime(Runtime):
         return await cleanup
 
     def detach(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-        threading.Thread(target=lambda: run_blocking(work()), name=name, daemon=True).start()
+        _start_thread(work, name)
 
     def latch(self) -> Latch:
         return _BlockingLatch()
@@ -262,6 +271,20 @@ class BlockingRuntime(Runtime):
         if _blocking_task.get() is None:
             _blocking_task.set(object())
         return _blocking_task.get(), threading.get_ident()
+
+
+def _start_thread(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> threading.Thread:
+    owner = process_id()
+
+    def run() -> None:
+        if owner == process_id():  # Under gevent, a fork also copies a thread that has not started to run.
+            run_confined(lambda: run_blocking(work()), restarts=False)
+            exit_if_forked(owner)  # Otherwise the timers of suspended greenlets would keep the child alive.
+
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread.start()
+    stop_if_copied()
+    return thread
 
 
 _blocking_task: contextvars.ContextVar[object] = contextvars.ContextVar("mosaik task", default=None)
@@ -430,6 +453,11 @@ def run_blocking[T](work: Awaitable[T]) -> T:
     raise RuntimeError("a coroutine of the blocking client was suspended")
 
 
+def run_consumer(start: Callable[[], Awaitable[None]]) -> None:
+    """Run a pool or a cursor like run_blocking. If gevent continues the caller in a forked child, start a new one."""
+    run_confined(lambda: run_blocking(start()), restarts=True)
+
+
 def iterate_blocking[T](items: AsyncGenerator[T]) -> Iterator[T]:
     """Yield the items of an asynchronous generator that waits only through BlockingRuntime."""
     try:
@@ -484,3 +512,9 @@ if hasattr(os, "register_at_fork"):
 def process_id() -> tuple[int, int]:
     """Identify this process. A descendant can get the same pid, and a fork in C code does not run Python's hooks."""
     return os.getpid(), _forks
+
+
+def exit_if_forked(owner: tuple[int, int]) -> None:
+    """End the child of a handler that has forked and has ended in both processes. The parent has the claim."""
+    if owner != process_id():
+        os._exit(0)

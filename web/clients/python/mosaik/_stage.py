@@ -12,7 +12,7 @@ from ._attempts import Backoff, StoppedError
 from ._errors import Error, is_interruption, is_temporary, logger, needs_split
 from ._leases import Claim
 from ._pool import StopEvent
-from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime
+from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, exit_if_forked
 from ._shutdown import DEFAULT_GRACE_PERIOD, Shutdown
 from ._steps import StepUses
 
@@ -147,6 +147,7 @@ class Stage:
             self._shutdown.handler_ended(batch)
             if steps.possible_outcomes and offsets not in self._pinned:  # An interruption makes the stage read again.
                 self._pinned.append(offsets)
+        exit_if_forked(self._reader._claim.owner)
         return True
 
     async def _process(self, batch: list[Any], interrupted: Flag) -> None:
