@@ -140,7 +140,11 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 			return fj.appendRawJSON(v)
 		}
 		if v.IsString() && s.kind == kBytes && s.elem.kind == kU8 {
-			raw, err := base64.StdEncoding.DecodeString(v.Text())
+			data := v.Text()
+			if !fj.bare { // the value may have been read from a version of the type that marks it as a json.RawMessage
+				data = strings.TrimPrefix(data, jsonvalue.OpaquePrefix)
+			}
+			raw, err := base64.StdEncoding.DecodeString(data)
 			if err != nil {
 				return fj.errorf("must be Base64: %w", err)
 			}
@@ -221,12 +225,9 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 		return fj.mismatchError(s, v)
 	}
 	object := make(map[string]jsonvalue.Raw)
-	err := fj.collectMembers(object, v, len(s.fields)+len(s.markers))
+	err := fj.collectMembers(object, v, 2*len(s.fields)) // each field may have a marker
 	if err != nil {
 		return err
-	}
-	for _, name := range s.markers { // v0.14 shows them as members
-		delete(object, name)
 	}
 	found, parent := 0, len(fj.path)
 	for _, f := range s.fields {
@@ -239,7 +240,7 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 			found++
 			err = fj.value(f.shape, part, depth)
 		} else if err = fj.appendMissing(f.shape); err != nil && !fj.lenient { // the member may be misspelled
-			err = cmp.Or(s.checkMembers(object, string(fj.path[:parent])), err)
+			err = cmp.Or(fj.checkMembers(s, object, string(fj.path[:parent])), err)
 		}
 		if err != nil {
 			return err
@@ -248,13 +249,13 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 	if found == len(object) || fj.lenient && (found > 0 || parent > 0 || len(s.fields) == 0) {
 		return nil
 	}
-	return s.checkMembers(object, string(fj.path[:parent]))
+	return fj.checkMembers(s, object, string(fj.path[:parent]))
 }
 
 // checkMembers returns an error if the object at path has a member that is not a field of s.
-func (s *shape) checkMembers(object map[string]jsonvalue.Raw, path string) error {
-	for name := range object {
-		if s.hasField(name) {
+func (fj *fromJSON) checkMembers(s *shape, object map[string]jsonvalue.Raw, path string) error {
+	for name, member := range object {
+		if s.hasField(name) || !fj.lenient && s.isMarkerMember(name, member) {
 			continue
 		}
 		advice := "valid fields are " + s.fieldNames()

@@ -28,7 +28,7 @@ type FormatResolver[T any] interface {
 //   - Non-finite floats are the strings "NaN", "+Inf" and "-Inf".
 //   - An opaque value is a string with "base64:" and the Base64 of its bytes, as in "base64:AQI=". Opaque are protobuf messages, and
 //     types with binary methods or a registered codec. Append rejects their text form, which only the Go type can convert. However,
-//     url.URL and the types of net/netip use their text form if they have one. A []byte is Base64 without a prefix.
+//     url.URL and the types of net/netip use their text form if they have one. A []byte is Base64 and needs no prefix.
 //   - A json.RawMessage is Base64 too. If [MarkRawJSON] has marked it, bytes that are not valid JSON need the prefix.
 //   - Untyped JSON, which "mosaik stream pub --format json" sends, is passed through unchanged.
 //

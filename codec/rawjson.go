@@ -42,9 +42,10 @@ func (f field) markedName() (string, bool) {
 	return name, ok && f.shape.kind == kStruct && len(f.shape.fields) == 0
 }
 
-// applyMarkers sets rawJSON in the marked parts of a parsed description, and moves the markers out of the fields.
+// applyMarkers sets rawJSON in the marked parts of a parsed description, and removes the markers from the fields.
 func applyMarkers(root *shape) {
 	for _, s := range reachable(root, nil, map[*shape]bool{}) {
+		var markers []string
 		for _, f := range s.fields {
 			name, ok := f.markedName()
 			if !ok {
@@ -53,11 +54,18 @@ func applyMarkers(root *shape) {
 			if i := slices.IndexFunc(s.fields, func(g field) bool { return g.name == name }); i >= 0 {
 				part := s.fields[i].shape.innermost()
 				part.rawJSON = part.kind == kBytes && part.elem.kind == kU8
-				s.markers = append(s.markers, f.name)
+				markers = append(markers, f.name)
 			}
 		}
-		s.fields = slices.DeleteFunc(s.fields, func(f field) bool { return slices.Contains(s.markers, f.name) })
+		s.fields = slices.DeleteFunc(s.fields, func(f field) bool { return slices.Contains(markers, f.name) })
 	}
+}
+
+// isMarkerMember reports whether a member is the marker of a field of s, which v0.14 shows. s itself need not have that marker, because
+// the value may have been read from another version of the type.
+func (s *shape) isMarkerMember(name string, member jsonvalue.Raw) bool {
+	marked, ok := strings.CutSuffix(name, rawJSONSuffix)
+	return ok && s.hasField(marked) && member.IsObject() && member.Len() == 0
 }
 
 // isRawJSON reports whether raw is a valid content of a json.RawMessage.

@@ -82,10 +82,8 @@ type shape struct {
 	// writer's fields in a shape that a resolver builds, and may be nil too.
 	message, written *message
 
-	// rawJSON is true for a kBytes that is a marked json.RawMessage, and markers holds the names of the markers of a kStruct.
-	// applyMarkers sets both.
+	// rawJSON is true for a kBytes that is a marked json.RawMessage. applyMarkers sets it.
 	rawJSON bool
-	markers []string
 
 	// min is the minimum encoded size in bytes. It is zero only if every value has an empty encoding.
 	min int
