@@ -54,7 +54,10 @@ func TestRawMessageOverHTTP(t *testing.T) {
 		const unmarked = `{"collection":"map","name":"m","values":"postcard/1 {Body []u8, Data []u8}"}
 {"key":"invalid","value":{"Body":"bm8gSlNPTg==","Data":""}}
 {"elements":1}`
-		for _, input := range []string{export.String(), unmarked} {
+		const markedByPrevious = `{"collection":"map","name":"m","values":"postcard/1 {Body []u8, Body:json {}, Data []u8}"}
+{"key":"invalid","value":{"Body":"bm8gSlNPTg==","Body:json":{},"Data":""}}
+{"elements":1}`
+		for _, input := range []string{export.String(), unmarked, markedByPrevious} {
 			if _, err := m.Clear(ctx); err != nil {
 				t.Fatal(err)
 			}

@@ -34,6 +34,11 @@ func HasOpaque(types ...string) bool {
 	return slices.ContainsFunc(types, func(typ string) bool { return typ != jsonvalue.Type && isOpaque(typ) })
 }
 
+// HasPrefixes reports whether the JSON of one of the type strings can have Base64 with the prefix of codec.JSON.
+func HasPrefixes(types ...string) bool {
+	return HasOpaque(types...) || slices.ContainsFunc(types, hasMarkers)
+}
+
 // mayReject reports whether the type t with a description has opaque parts other than stable ones; see [isStable].
 func mayReject(t reflect.Type, description string) bool {
 	seen := make(map[reflect.Type]bool)

@@ -34,8 +34,8 @@ type (
 
 		// More lists the later versions of the value type. Import accepts values of all these types.
 		More []string `json:"more,omitempty"`
-		// Prefixed is set if the types have opaque parts, whose Base64 then has the prefix of codec.JSON. The exports of v0.14 and
-		// earlier releases lack both.
+		// Prefixed is set if the types have opaque parts or a marked json.RawMessage, whose Base64 then has the prefix of codec.JSON.
+		// The exports of v0.14 and earlier releases lack this member and the prefix.
 		Prefixed bool `json:"prefixed,omitempty"`
 	}
 	exportTrailer struct {
@@ -43,9 +43,9 @@ type (
 	}
 )
 
-// hasOpaque reports whether the elements have opaque parts, given the type of their priorities.
-func (h *exportHeader) hasOpaque(priority string) bool {
-	return coding.HasOpaque(h.Keys, priority, h.Values) || coding.HasOpaque(h.More...)
+// hasPrefixes reports whether the elements can have Base64 with a prefix, given the type of their priorities.
+func (h *exportHeader) hasPrefixes(priority string) bool {
+	return coding.HasPrefixes(h.Keys, priority, h.Values) || coding.HasPrefixes(h.More...)
 }
 
 // exportElement is one line of an export. The kind of the collection determines which fields are present.
@@ -70,7 +70,7 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Sc
 	if s.Declared() {
 		h.Values, h.More = s.ValueTypes()[0], s.ValueTypes()[1:]
 	}
-	h.Prefixed = h.hasOpaque(s.Priority)
+	h.Prefixed = h.hasPrefixes(s.Priority)
 	if err := enc.Encode(h); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			if h.Prefixed && coding.HasJSONValues(&schema) && !schema.StandardJSON() {
 				conv.toBare = prefixRemovers(append([]string{h.Values}, h.More...))
 			}
-			conv.bare = !h.Prefixed && h.hasOpaque(own.Row.Priority)
+			conv.bare = !h.Prefixed && h.hasPrefixes(own.Row.Priority)
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue
 		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
@@ -305,7 +305,7 @@ func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error)
 	c := jc.codecs[typ]
 	if c == nil {
 		var err error
-		if jc.bare && coding.HasOpaque(typ) {
+		if jc.bare && coding.HasPrefixes(typ) {
 			c, err = codec.BareJSON(replica.SplitType(typ))
 		} else {
 			c, err = coding.JSONCodecOf(typ)
