@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/big"
 	"net"
 	"net/netip"
 	"reflect"
@@ -233,6 +234,21 @@ func TestAnyValueMayEmbedPrivateHelper(t *testing.T) {
 	}
 	if text, err := (coding.AnyCoder{}).Append(nil, &counter{Extra: errors.New("text")}); err == nil {
 		t.Errorf("an error is stored as %s", text)
+	}
+}
+
+// readOnly has a JSON method, but none that would show its field.
+type readOnly struct{ text string }
+
+func (r *readOnly) UnmarshalJSON(b []byte) error { r.text = string(b); return nil }
+
+// encoding/json writes {} for both values, because it calls no method of a pointer for a copy.
+func TestAnyValueLosesNoFieldsBehindMethods(t *testing.T) {
+	if text, err := (coding.AnyCoder{}).Append(nil, map[string]any{"n": *big.NewInt(7), "t": map[time.Time]int{{}: 1}}); string(text) != `{"n":7,"t":{"0001-01-01T00:00:00Z":1}}` {
+		t.Errorf("got %s and %v", text, err)
+	}
+	if text, err := (coding.AnyCoder{}).Append(nil, &readOnly{"text"}); err == nil {
+		t.Errorf("a hidden field is stored as %s", text)
 	}
 }
 
