@@ -36,7 +36,7 @@ require (
 	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store, and concurrent reads of unique jobs
 	golang.org/x/sys v0.51.0 // the host's addresses without netlink; socket options; tests: network namespaces
 	golang.org/x/term v0.49.0 // terminal detection
-	golang.org/x/text v0.45.0 // Unicode normalization and byte-order marks in names and files
+	golang.org/x/text v0.45.0 // Unicode normalization of names, and the encodings of files
 	golang.org/x/time v0.16.0 // rate limits
 	google.golang.org/protobuf v1.36.12 // raft's messages, and protobuf messages in codec
 	pgregory.net/rapid v1.3.0 // tests: property-based tests with shrinking

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"strconv"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
@@ -25,7 +25,7 @@ func (f incarnationFile) Load() (transport.Incarnation, error) {
 	if err != nil {
 		return 0, err
 	}
-	n, err := strconv.ParseInt(input.Setting(string(text)), 10, 64)
+	n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 	if err != nil || n < 0 {
 		return 0, fmt.Errorf("%s: %w", string(f), transport.ErrInvalidIncarnation)
 	}

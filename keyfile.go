@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
@@ -74,15 +73,14 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	if len(text) == 0 { // the host may have crashed while the file was being created
 		return nil, fmt.Errorf("%s is empty: restore it, or delete it to get a new identity", path)
 	}
-	lines := strings.Split(input.Setting(string(text)), "\n")
-	for i := range lines {
-		lines[i] = strings.TrimSpace(lines[i]) // a block that was copied from YAML is indented
+	blocks, err := input.PEM(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s contains no usable PEM block of type %s: %w", path, keyBlockType, err)
 	}
-	block, _ := pem.Decode([]byte(strings.Join(lines, "\n")))
-	if block == nil || block.Type != keyBlockType {
-		return nil, fmt.Errorf("%s contains no PEM block of type %s", path, keyBlockType)
+	if blocks[0].Type != keyBlockType {
+		return nil, fmt.Errorf("%s starts with a PEM block of type %s, want %s", path, blocks[0].Type, keyBlockType)
 	}
-	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	parsed, err := x509.ParsePKCS8PrivateKey(blocks[0].Bytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 )
 
@@ -32,7 +31,7 @@ func (f peerFile) LoadPeers(network id.ID) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
-	return io.ReadAll(input.Reader(io.LimitReader(file, maxPeerFileSize)))
+	return io.ReadAll(io.LimitReader(file, maxPeerFileSize))
 }
 
 // SavePeers implements agent.AddressBook.

@@ -146,7 +146,7 @@ func TestJSONErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"Name":"x"`:                           "not JSON",
 		`{} {}`:                                 "more than one value",
-		"{\"Name\":\"M\xfcller\"}":              "byte 11 is 0xfc; in Windows-1252 or Latin-1 it is ü",
+		"{\"Name\":\"M\xfcller\"}":              "byte 11 is 0xfc",
 		`{"Name":"\ud83d"}`:                     `unpaired surrogate: \ud83d`,
 		`{"Name":"\ud83d\ud83d"}`:               `unpaired surrogate: \ud83d`,
 		`{"Name":"\\\udc00x"}`:                  `unpaired surrogate: \udc00`,

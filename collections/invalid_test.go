@@ -197,7 +197,7 @@ func TestInvalidImportIsRejected(t *testing.T) {
 			checkNotApplied(t, what, err)
 		}
 		for text, want := range map[string]string{
-			"{\"key\":\"a\",\"value\":1}\n{\"key\":\"M\xfcller\",\"value\":1}": "line 2: the text is not UTF-8: byte 10 is 0xfc; in Windows-1252 or Latin-1 it is ü",
+			"{\"key\":\"a\",\"value\":1}\n{\"key\":\"M\xfcller\",\"value\":1}": "line 2: the text is not UTF-8; save it as UTF-8, or convert it with iconv",
 			"[\n  {\n":            "line 1: expected one element per line",
 			"{\n  \"key\": \"a\"": "line 1: expected one element per line",
 		} {

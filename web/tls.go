@@ -148,28 +148,15 @@ func validAt(c *x509.Certificate, now time.Time) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-// cleanPEM returns the PEM blocks of a file in canonical form. It rejects a file with an incomplete block, because
-// crypto/tls would silently serve a chain without its last certificate.
+// cleanPEM returns the PEM blocks of a file in the canonical form that crypto/tls needs.
 func cleanPEM(file []byte) (string, error) {
-	var lines strings.Builder
-	text := strings.ReplaceAll(input.Setting(string(file)), "----------BEGIN", "-----\n-----BEGIN") // Concatenated files may lack a line break.
-	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		lines.WriteString(input.Text(line) + "\n")
-	}
+	blocks, err := input.PEM(file)
 	var out strings.Builder
-	blocks := 0
-	for block, rest := pem.Decode([]byte(lines.String())); block != nil; block, rest = pem.Decode(rest) {
+	for _, block := range blocks {
 		if strings.Contains(block.Type, "ENCRYPTED") || block.Headers["DEK-Info"] != "" {
 			return "", errors.New(`the private key is encrypted; remove its passphrase with "openssl pkey"`)
 		}
-		blocks++
 		out.Write(pem.EncodeToMemory(block))
 	}
-	switch begun := strings.Count(lines.String(), "-----BEGIN"); {
-	case begun == 0:
-		return "", errors.New(`it is not a PEM file: no line starts with "-----BEGIN"`)
-	case blocks < begun:
-		return "", errors.New("a PEM block is incomplete or damaged")
-	}
-	return out.String(), nil
+	return out.String(), err
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -52,7 +53,7 @@ func TestSharedTokenFile(t *testing.T) {
 	for _, text := range []string{
 		first, "\ufeff" + first + "\r\n", "# shop\n\n" + first + "\n", first + "\n" + second + "\n", "# shop\r" + first + "\r",
 		`"` + first + `"`, "'" + first + "'", " \t\u00a0" + first + "\u0085\u3000", "\ufeff# a\n\ufeff" + first + "\n\ufeff" + second,
-		"# B\xfcro\n" + first, "  #" + second + "\u2028x\n" + first,
+		"# Büro\n" + first, "  #" + second + "\u2028x\n" + first,
 		wide(byteorder.LittleEndian, "\ufeff"), wide(byteorder.BigEndian, "\ufeff"),
 	} {
 		files = append(files, file{text: text, token: first})
@@ -63,15 +64,20 @@ func TestSharedTokenFile(t *testing.T) {
 	for _, line := range []string{
 		first[:15], "production-tokens:", "[production-tokens]", "--------------------", "--production-tokens--", "//production-tokens",
 		"=====production=====", "MOSAIK_WEB_TOKEN=", "mosaik_web_token=", "TOKEN=" + second, "Bearer " + second, second + " # worker",
-		second + "," + second, `"` + second + "'", `" ` + second + `"`, second + "\xff", second + "é", second + "\x1c",
+		second + "," + second, `"` + second + "'", `" ` + second + `"`, second + "é", second + "\x1c",
 	} {
 		files = append(files, file{text: "# shop\r\n" + first + "\n" + line + "\n", failure: "line 3 is not a token"})
 	}
 	files = append(files, file{failure: "it has no token"}, file{text: "\ufeff# shop\n \n", failure: "it has no token"},
-		file{text: wide(byteorder.BigEndian, ""), failure: "line 1 is not a token"})
+		file{text: first + "\n# B\xfcro\n", failure: "line 2: the text is not UTF-8"},
+		file{text: "\ufeff# shop\r\n" + first + "\n" + second + "\xff", failure: "line 3: the text is not UTF-8"})
 
 	agree := func(t *testing.T, read func(text string) string) {
-		for _, f := range files {
+		unmarked := file{text: wide(byteorder.BigEndian, ""), failure: "line 1: the text is not UTF-8"}
+		if strings.Contains(t.Name(), "python") { // Its standard library also recognizes UTF-16 without a mark.
+			unmarked.token, unmarked.failure = first, ""
+		}
+		for _, f := range append(slices.Clone(files), unmarked) {
 			got := read(f.text)
 			if f.failure == "" && got != "sent Bearer "+f.token+";" {
 				t.Errorf("%q: got %q, want the token %s", f.text, got, f.token)

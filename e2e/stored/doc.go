@@ -20,6 +20,7 @@
 //	v0.9          b62b59ad  7, 8     digests of steps, updates of ephemeral entries
 //	v0.14         d4eec7ce  6        a declined write for an item, a write for a batch; see testdata/writers
 //
+// The archive v0.14-windows-1252 has a map whose network, name and secret were given in Windows-1252; see testdata/writers.
 // The archives that end in "-backups" have backups by the same commits instead of nodes.
 // The stores of format 1 (v0.1, 046b4a3) are tested in groups/logstore/pebble.
 //

@@ -76,10 +76,14 @@ const (
 // ParseProfile decodes and validates a profile in JSON. It rejects unknown fields, because they could be restrictions
 // added by a later version. It does not check the signature; see [Profile.SignedBy].
 func ParseProfile(text []byte) (Profile, error) {
+	text, err := input.Decode(text)
+	if err != nil {
+		return Profile{}, fmt.Errorf("attest: read a profile: %w", err)
+	}
 	var p Profile
 	dec := json.NewDecoder(strings.NewReader(input.Text(string(text))))
 	dec.DisallowUnknownFields()
-	err := dec.Decode(&p)
+	err = dec.Decode(&p)
 	if err == nil {
 		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
 			err = errors.New("trailing data after the JSON object")

@@ -94,8 +94,9 @@ func TestSignedProfile(t *testing.T) {
 func TestParseProfile(t *testing.T) {
 	t.Parallel()
 	for text, reason := range map[string]string{
-		"":   "EOF",
-		"{}": "name is",
+		"":                        "EOF",
+		"{}":                      "name is",
+		"{\"name\": \"caf\xe9\"}": "line 1: the text is not UTF-8",
 		`{"name": "x", "kind": "tdx", "registers": {}}`:                                                                                     "registers is empty",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": ""}}`:                                                                           "0 bytes, want 1",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "0g"}}`:                                                                         "hexadecimal",

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
@@ -60,6 +61,12 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 				t.Errorf("%q: %v", form, err)
 			}
 			path := keyFileWith(t, "key", pem+form)
+			if !utf8.ValidString(form) { // Such a file is an error at the start, so it can only replace another.
+				if _, err := NewValidator(KeyFile(path)); err == nil || !strings.Contains(err.Error(), "not UTF-8") {
+					t.Errorf("%q after PEM: %v", form, err)
+				}
+				overwrite(t, path, pem)
+			}
 			v := newValidator(t, KeyFile(path))
 			checkRejected(t, v, forged, holder, noon, "the keys are for EdDSA")
 			overwrite(t, path, form)

@@ -150,10 +150,15 @@ func TestMixedKeyFile(t *testing.T) {
 			}
 		}
 	}
-	for _, skipped := range []string{pem[:7], pem[:50], jwk[:20], bare, strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
+	for _, skipped := range []string{pem[:7], pem[:50], jwk[:20], bare, strings.Repeat("ab", 32), `{"keys":[{"kty":"AKP"}]}`} {
 		v := newValidator(t, KeyFile(keyFileWith(t, "keys", pem+"\n"+skipped)), Audience("orders"))
 		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "skips a part") {
 			t.Errorf("%q: the warnings are %q", skipped, got)
+		}
+	}
+	for _, other := range []string{utf16Of(jwk), "# M\xe4rz"} {
+		if _, err := parseKeys([]byte("# keys\n" + other + "\n" + pem)); err == nil || !strings.HasPrefix(err.Error(), "line 2: the text is not UTF-8") {
+			t.Errorf("%q: %v", other, err)
 		}
 	}
 	for _, last := range []string{pem, jwk} {

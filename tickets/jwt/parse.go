@@ -25,7 +25,7 @@ const maxKeys = 100
 // Any other format is an error that shows how to convert it, because raw bytes do not tell a public key from a secret.
 // [PublicKey] and [PrivateKey] decode raw bytes.
 //
-// ParseKey accepts UTF-16 and any line endings. It ignores a byte-order mark, surrounding white space and quotes, and
+// ParseKey accepts UTF-8, UTF-16 and any line endings. It ignores a byte-order mark, surrounding white space and quotes, and
 // comment lines that start with # or //.
 func ParseKey(data []byte) (Key, error) {
 	all, err := parseKeys(data)
@@ -57,7 +57,13 @@ type noKeysError struct{ error }
 
 // parseKeys decodes one or more keys in any format that [ParseKey] accepts.
 func parseKeys(data []byte) (parsedKeys, error) {
-	whole := input.Setting(string(data))
+	decoded, err := input.Decode(data)
+	if err != nil && isSequence(string(data)) {
+		return parsedKeys{}, err
+	} else if err != nil { // The key may be DER or raw bytes.
+		return parsedKeys{}, errUnknownFormat
+	}
+	whole := input.Setting(string(decoded))
 	text := withoutComments(whole)
 	switch {
 	case whole == "":

@@ -3,7 +3,6 @@ package jwt
 import (
 	"cmp"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"regexp"
@@ -110,8 +109,7 @@ func nextJSON(text string) (keys parsedKeys, rest string, err error) {
 	return keys, text[len(value):], err
 }
 
-// nextPEM decodes the block at the start of text. Lines may be indented, as in YAML, or joined with a literal \n, as in
-// environment variables.
+// nextPEM decodes the block at the start of text.
 func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 	size := len(text)
 	if next := partStart.FindStringIndex(text[1:]); next != nil {
@@ -121,20 +119,17 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 	if end != nil {
 		size = end[1]
 	}
-	lines, rest := strings.Split(strings.ReplaceAll(text[:size], `\n`, "\n"), "\n"), text[size:]
-	for i := range lines {
-		lines[i] = strings.TrimSpace(lines[i])
-	}
-	block, _ := pem.Decode([]byte(strings.Join(lines, "\n")))
+	blocks, err := input.PEM([]byte(text[:size]))
+	rest = text[size:]
 	switch {
 	case end == nil && rest == "":
 		return keys, rest, errIncompletePEM
-	case block == nil: // The writer has finished this block, and may have disabled it on purpose.
+	case err != nil: // The writer has finished this block, and may have disabled it on purpose.
 		return parsedKeys{unusable: errIncompletePEM}, rest, nil
-	case block.Type == "EC PARAMETERS": // OpenSSL writes this block beside a key.
+	case blocks[0].Type == "EC PARAMETERS": // OpenSSL writes this block beside a key.
 		return keys, rest, nil
 	}
-	k, err := fromBlock(block)
+	k, err := fromBlock(blocks[0])
 	if err != nil {
 		return keys, rest, err
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/x509"
 	_ "embed" // for AMD's certificates
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -140,18 +139,12 @@ func splitDER(file []byte) (all [][]byte, err error) {
 	if len(file) > 1 && file[0] == 0x30 && file[1] > 0x80 { // ASN.1 SEQUENCE of more than 127 bytes
 		return [][]byte{file}, nil
 	}
-	var text []byte
-	for line := range strings.Lines(input.Text(string(file))) {
-		text = append(text, strings.TrimLeft(line, " \t")...) // PEM may be indented, as in YAML.
+	blocks, err := input.PEM(file)
+	if errors.Is(err, input.ErrNoPEM) {
+		return nil, fmt.Errorf("the content is neither PEM nor DER: it starts with %.40q", file)
 	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for _, block := range blocks {
 		all = append(all, block.Bytes)
 	}
-	switch headers := bytes.Count(text, []byte("-----BEGIN")); {
-	case headers == 0:
-		return nil, fmt.Errorf("the content is neither PEM nor DER: it starts with %.40q", file)
-	case headers != len(all):
-		return nil, errors.New("a PEM block is malformed or incomplete")
-	}
-	return all, nil
+	return all, err
 }

@@ -6529,6 +6529,10 @@ async function readToken(path) {
   if (data.length > maxTokenFileBytes) throw invalid("tokenFile", `${prefix}: it exceeds ${maxTokenFileBytes} bytes`);
   const encoding = data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8";
   const lines = new TextDecoder(encoding).decode(data).split(/\r\n?|\n/);
+  const undecoded = lines.findIndex((line) => line.includes("\ufffd")); // A fatal decoder would not report the line.
+  if (undecoded >= 0) {
+    throw invalid("tokenFile", `${prefix}: line ${undecoded + 1}: the text is not UTF-8; save it as UTF-8`);
+  }
   const bad = lines.findIndex((line) => !tokenIn(line) && !commentOrBlank.test(line));
   if (bad >= 0) {
     const rule = `a token has at least ${minTokenLength} letters, digits and -._~+/, like the output of "openssl rand -hex 32"`;

@@ -147,16 +147,16 @@ func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, err
 func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) error {
 	own := c.Types.Pin()
 	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{c.Types.OptionalType()}})
-	lines := bufio.NewScanner(input.Reader(r))
-	maxLine := maxExportLine(own.Row.Key, own.Row.Value)
-	lines.Buffer(nil, maxLine)
+	lines, maxLine := bufio.NewReader(input.Reader(r)), maxExportLine(own.Row.Key, own.Row.Value)
 	hasHeader, hasTrailer, elements := false, false, 0
-	n := 1
-	for ; lines.Scan(); n++ {
-		line := bytes.TrimSpace(lines.Bytes())
-		if err := input.CheckUTF8(line); err != nil {
+	for n := 1; ; n++ {
+		line, err := input.ReadLine(lines, maxLine)
+		if err == io.EOF {
+			break
+		} else if err != nil {
 			return fmt.Errorf("line %d: %w", n, err)
 		}
+		line = bytes.TrimSpace(line)
 		var h exportHeader
 		var t exportTrailer
 		switch {
@@ -223,12 +223,6 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 		if err := ops.add(op); err != nil {
 			return err
 		}
-	}
-	switch err := lines.Err(); {
-	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("line %d is longer than %d MiB", n, maxLine>>20)
-	case err != nil:
-		return err
 	}
 	if hasHeader && !hasTrailer {
 		return errors.New("the input is truncated: the trailer is missing")

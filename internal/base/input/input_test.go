@@ -1,12 +1,15 @@
 package input
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/rand"
+	"errors"
 	"io"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -39,8 +42,7 @@ func TestText(t *testing.T) {
 		"my\u00a0orders":           "my orders",
 		"or\u200bders\u200e":       "orders",
 		"cafe\u0301":               "café",
-		"caf\xe9":                  "café",
-		"\x80 100":                 "€ 100",
+		"caf\xe9":                  "caf\xe9",
 		utf16Of("café\r\n"):        "café",
 		"\u1112\u1161\u11ab":       "한",
 		"one\r\ntwo\r\n":           "one\ntwo",
@@ -59,11 +61,57 @@ func TestText(t *testing.T) {
 	}
 }
 
-func TestWindows1252(t *testing.T) {
+// readByV14 reports whether v0.14 has read a string as Windows-1252.
+func readByV14(s string) bool {
+	if utf8.ValidString(s) {
+		return false
+	}
+	common := 0
+	for _, b := range []byte(s) {
+		r := charmap.Windows1252.DecodeByte(b)
+		if r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) {
+			return false
+		}
+		if r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)) {
+			common++
+		}
+	}
+	return 2*common >= len(s)
+}
+
+// CheckName rejects exactly the strings whose ids would change.
+func TestCheckName(t *testing.T) {
 	t.Parallel()
-	for b := range 256 {
-		if got, want := windows1252(byte(b)), charmap.Windows1252.DecodeByte(byte(b)); got != want {
-			t.Errorf("%#x is %q, want %q", b, got, want)
+	for pair := range 1 << 16 {
+		for _, prefix := range []string{"a", "abc"} {
+			s := prefix + string([]byte{byte(pair), byte(pair >> 8)})
+			if err := CheckName(s); (err != nil) != readByV14(s) {
+				t.Fatalf("%q: %v", s, err)
+			}
+		}
+	}
+	if err := CheckName(utf16Of("café")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPEM(t *testing.T) {
+	t.Parallel()
+	const block = "-----BEGIN A-----\nYQ==\n-----END A-----"
+	const two = block + "\n" + block + "\n"
+	for _, text := range []string{
+		two, block + block, utf16Of(two), "\ufeff" + block + "\r\n\ufeff" + block, strings.ReplaceAll(two, "\n", "\r"),
+		strings.ReplaceAll("key: |\n"+two, "\n", "\n  "), `"` + strings.ReplaceAll(two, "\n", `\n`) + `"`, "# -----BEGIN A-----\n" + two,
+	} {
+		if blocks, err := PEM([]byte(text)); err != nil || len(blocks) != 2 || string(blocks[1].Bytes) != "a" {
+			t.Errorf("%q: got %v, %v", text, blocks, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"": "not a PEM file", two[:len(two)-5]: "incomplete", block + "\n> " + block: "malformed", block + "\n# M\xe4rz": "line 4: the text is not UTF-8",
+	} {
+		if _, err := PEM([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %s", text, err, want)
 		}
 	}
 }
@@ -131,10 +179,6 @@ func TestReader(t *testing.T) {
 		"\ufeffcafé\n":    "café\n",
 		"\ufeff" + long:   long,
 		utf16Of(long):     long,
-		"caf\xe9":         "caf\xe9",
-		"\ufeffcaf\xe9":   "caf\xe9",
-		"\xef":            "\xef",
-		"\xffa":           "\xffa",
 		"\xfe\xff\x00a":   "a",
 		"a\ufeffb\ufeff":  "a\ufeffb\ufeff",
 		"\ufeff\ufeffabc": "\ufeffabc",
@@ -148,14 +192,31 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// Reader returns a short interactive line immediately.
+// Other encodings are rejected with their line, and no part of that line is returned.
+func TestOtherEncodings(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"a\ncaf\xe9\n", "\ufeffa\r\ncaf\xe9", "a\n\xef", "a\n" + strings.Repeat("b", 10_000) + "\xffa\n"} {
+		if _, err := Decode([]byte(text)); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), "line 2: ") {
+			t.Errorf("%.20q: %v", text, err)
+		}
+		r := bufio.NewReader(Reader(strings.NewReader(text)))
+		if line, err := ReadLine(r, 1<<20); string(line) != "a" || err != nil {
+			t.Errorf("%.20q: line 1 is %q, %v", text, line, err)
+		}
+		if line, err := ReadLine(r, 1<<20); line != nil || err != ErrNotUTF8 {
+			t.Errorf("%.20q: line 2 is %.20q, %v", text, line, err)
+		}
+	}
+}
+
+// Reader returns an interactive line immediately once it has three bytes.
 func TestReaderDoesNotWait(t *testing.T) {
 	t.Parallel()
 	r, w := io.Pipe()
 	defer w.Close()
-	go w.Write([]byte("1\n"))
+	go w.Write([]byte("12\n"))
 	b := make([]byte, 100)
-	if n, err := Reader(r).Read(b); string(b[:n]) != "1\n" || err != nil {
+	if n, err := Reader(r).Read(b); string(b[:n]) != "12\n" || err != nil {
 		t.Errorf("read %q, %v", b[:n], err)
 	}
 }
@@ -166,7 +227,7 @@ func TestCheckUTF8(t *testing.T) {
 		t.Error(err)
 	}
 	for given, want := range map[string]string{
-		"ü M\xfcller": "byte 5 is 0xfc; in Windows-1252 or Latin-1 it is ü",
+		"ü M\xfcller": "byte 5 is 0xfc",
 		"\x81":        "byte 1 is 0x81",
 	} {
 		if err := CheckUTF8([]byte(given)); err == nil || !strings.HasSuffix(err.Error(), want) {

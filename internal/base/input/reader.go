@@ -1,75 +1,83 @@
 package input
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"unicode/utf8"
 
-	utf "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// Reader returns a reader that removes a leading byte-order mark and converts UTF-16 with such a mark to UTF-8. All
-// other input passes through unchanged. Unless the first byte can start a mark, the reader does not wait for more
-// input.
-func Reader(r io.Reader) io.Reader { return &reader{in: r} }
+// BOM is the byte-order mark in UTF-8. Concatenated files have one at the start of each part.
+const BOM = "\ufeff"
 
-// StripBOM is like [Reader] for a byte slice. It returns text itself if there is no byte-order mark.
-func StripBOM(text []byte) []byte {
-	if len(text) == 0 || !startsBOM(text[0]) {
+// ErrNotUTF8 is the error for text that is neither UTF-8 nor UTF-16 with a byte-order mark.
+var ErrNotUTF8 = errors.New("the text is not UTF-8; save it as UTF-8, or convert it with iconv")
+
+// Decoder converts text with a byte-order mark to UTF-8 without the mark, and other text with unmarked. It fails with
+// [encoding.ErrInvalidUTF8] unless the result is valid.
+func Decoder(unmarked transform.Transformer) transform.Transformer {
+	return transform.Chain(unicode.BOMOverride(unmarked), encoding.UTF8Validator)
+}
+
+// Reader decodes UTF-8, or UTF-16 with a byte-order mark, as in [Decoder]. Its first read waits for three bytes.
+func Reader(r io.Reader) io.Reader { return transform.NewReader(r, Decoder(transform.Nop)) }
+
+// Decode is like [Reader] for a byte slice, which the result may share. The error names the line and wraps [ErrNotUTF8].
+func Decode(data []byte) ([]byte, error) {
+	if utf8.Valid(data) { // The bodies of requests should not be copied.
+		return bytes.TrimPrefix(data, []byte(BOM)), nil
+	}
+	text, _, err := transform.Bytes(Decoder(transform.Nop), data)
+	if err != nil {
+		return nil, NotUTF8After(text)
+	}
+	return text, nil
+}
+
+// NotUTF8After returns the error of [Decode] for an input that is valid up to the end of text.
+func NotUTF8After(text []byte) error {
+	return fmt.Errorf("line %d: %w", bytes.Count(text, []byte("\n"))+1, ErrNotUTF8)
+}
+
+// StripBOM is like [Decode] for callers that validate the result. It returns invalid data unchanged.
+func StripBOM(data []byte) []byte {
+	if text, err := Decode(data); err == nil {
 		return text
 	}
-	out, _, _ := transform.Bytes(utf.BOMOverride(transform.Nop), text) // the decoders replace invalid input
-	return out
+	return data
 }
 
-func startsBOM(b byte) bool { return b == 0xef || b == 0xfe || b == 0xff }
-
-type reader struct {
-	in      io.Reader
-	started bool
+// ReadLine returns the next line without its LF or CRLF, in a new slice. The last line needs no line break, but a line that
+// an error interrupts is not returned. ReadLine fails with [ErrNotUTF8] if a [Reader] rejects the line, and stops reading
+// once a line exceeds limit bytes.
+func ReadLine(r *bufio.Reader, limit int) ([]byte, error) {
+	var line []byte
+	for {
+		part, err := r.ReadSlice('\n')
+		switch line = append(line, part...); {
+		case len(line) > limit:
+			return nil, fmt.Errorf("it is longer than %d MiB", limit>>20)
+		case err == nil || err == io.EOF && len(line) > 0:
+			return bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r")), nil
+		case err == encoding.ErrInvalidUTF8:
+			return nil, ErrNotUTF8
+		case err != bufio.ErrBufferFull:
+			return nil, err
+		}
+	}
 }
 
-// Read implements io.Reader.
-func (r *reader) Read(b []byte) (int, error) {
-	if r.started || len(b) == 0 {
-		return r.in.Read(b)
-	}
-	n, err := r.in.Read(b)
-	if n == 0 {
-		return 0, err
-	}
-	r.started = true
-	if !startsBOM(b[0]) {
-		return n, err
-	}
-	r.in = transform.NewReader(io.MultiReader(bytes.NewReader(bytes.Clone(b[:n])), r.in), utf.BOMOverride(transform.Nop))
-	return r.in.Read(b)
-}
-
-// CheckUTF8 returns an error if text is not valid UTF-8. The error names the first invalid byte and the probable
-// encoding.
+// CheckUTF8 returns an error that names the first invalid byte if text is not valid UTF-8.
 func CheckUTF8(text []byte) error {
 	if utf8.Valid(text) {
 		return nil
 	}
-	at := 0
-	for {
-		r, size := utf8.DecodeRune(text[at:])
-		if r == utf8.RuneError && size == 1 {
-			break
-		}
-		at += size
-	}
-	return InvalidUTF8(at, text[at])
-}
-
-// InvalidUTF8 returns the error of [CheckUTF8] for the invalid byte b at an offset.
-func InvalidUTF8(offset int, b byte) error {
-	hint := ""
-	if r := windows1252(b); r != utf8.RuneError {
-		hint = fmt.Sprintf("; in Windows-1252 or Latin-1 it is %c", r)
-	}
-	return fmt.Errorf("the text is not UTF-8: byte %d is 0x%02x%s", offset+1, b, hint)
+	_, n, _ := transform.Bytes(encoding.UTF8Validator, text) // The error has no details.
+	return fmt.Errorf("the text is not UTF-8: byte %d is 0x%02x", n+1, text[n])
 }

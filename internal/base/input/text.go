@@ -3,19 +3,18 @@
 package input
 
 import (
+	"errors"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
-	utf "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	"golang.org/x/text/unicode/norm"
 )
 
 // Text returns the canonical form of a name: valid UTF-8 in Unicode normalization form C, without leading or trailing
 // white space and without zero-width characters. Text is idempotent.
 //
-// Binary data, such as a random key, is returned unchanged.
+// Data that [Decode] rejects, such as a random key, is returned unchanged. See [CheckName].
 func Text(s string) string {
 	if isPlainASCII(s) {
 		return s
@@ -70,47 +69,33 @@ func normalizeRune(r rune) rune {
 // isPadding reports whether r is trimmed from the start and end of a string.
 func isPadding(r rune) bool { return r == 0 || unicode.IsSpace(r) }
 
-// decode converts s to UTF-8. It returns false if s is not UTF-8, UTF-16 with a byte-order mark, or plausible text in
-// Windows-1252, which includes Latin-1.
+// decode converts s to UTF-8. It returns false for binary data, including data that only starts like UTF-16.
 func decode(s string) (string, bool) {
 	if utf8.ValidString(s) {
 		return s, true
 	}
-	if t, _, err := transform.String(utf.BOMOverride(transform.Nop), s); err == nil && utf8.ValidString(t) && !strings.ContainsRune(t, utf8.RuneError) {
-		return t, true
-	}
-	t := make([]rune, len(s))
-	for i := range t {
-		t[i] = windows1252(s[i])
-	}
-	return string(t), isPlausibleText(string(t))
+	b, err := Decode([]byte(s))
+	return string(b), err == nil && !strings.ContainsRune(string(b), utf8.RuneError)
 }
 
-// windows1252 decodes a Windows-1252 byte. It returns [utf8.RuneError] for unassigned bytes. Only 32 bytes differ from
-// Unicode, and the tables of golang.org/x/text would add 90 KiB to every program.
-func windows1252(b byte) rune {
-	if b < 0x80 || b > 0x9f {
-		return rune(b)
+// CheckName rejects a name or a secret that looks like Windows-1252. Stores of v0.3 to v0.14 derive ids from the UTF-8 form
+// of exactly these strings, so using their bytes would open an empty group instead of the stored one. The ids of all other
+// strings that are not UTF-8 derive from their bytes. The error does not contain s.
+func CheckName(s string) error {
+	if _, ok := decode(s); ok {
+		return nil
 	}
-	return [32]rune{
-		'€', utf8.RuneError, '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', utf8.RuneError, 'Ž', utf8.RuneError,
-		utf8.RuneError, '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', utf8.RuneError, 'ž', 'Ÿ',
-	}[b-0x80]
-}
-
-// isPlausibleText reports whether a string that was decoded as Windows-1252 is likely to be text: it has no control
-// characters, and at least half of it consists of ASCII letters, digits and spaces. About one random 32-byte key in
-// 10,000 passes this test.
-func isPlausibleText(s string) bool {
-	common, all := 0, 0
-	for _, r := range s {
-		if r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) {
-			return false
-		}
-		all++
-		if r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)) {
+	common := 0
+	for _, b := range []byte(s) {
+		switch r := rune(b); {
+		case r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)):
 			common++
+		case r < ' ', strings.IndexByte("\x7f\x81\x8d\x8f\x90\x9d", b) >= 0: // control characters and unassigned bytes
+			return nil
 		}
 	}
-	return 2*common >= all
+	if 2*common < len(s) {
+		return nil
+	}
+	return errors.New(`the text is not UTF-8; convert it with "iconv -f WINDOWS-1252 -t UTF-8", which keeps the ids of stored data`)
 }

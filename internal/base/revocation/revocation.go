@@ -3,8 +3,8 @@
 package revocation
 
 import (
+	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -14,7 +14,6 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/input"
@@ -48,6 +47,7 @@ func isDocument(text string) bool {
 // Parse decodes a file. A bad line does not affect the other lines. Parse fails only if the file is not a list, which must
 // not count as an empty one: it is a document, or all its lines are bad.
 func Parse(text []byte) (List, error) {
+	text = input.StripBOM(text) // A line in another encoding must not disable the other lines.
 	if isDocument(input.Text(string(text))) {
 		return List{}, errors.New("this is HTML or JSON, want one id per line")
 	}
@@ -144,7 +144,7 @@ func NodeID(word string) (string, bool) {
 	return word, true
 }
 
-// Add appends a result of [NodeID] to an existing file, using the file's encoding and line endings. It returns false if
+// Add appends a result of [NodeID] to an existing file, using the file's line endings. It fails for UTF-16, and returns false if
 // the file already lists the node. Concurrent calls do not lose each other's lines.
 func Add(path, node string) (added bool, err error) {
 	text, err := input.ReadFile(path, maxBytes)
@@ -158,7 +158,10 @@ func Add(path, node string) (added bool, err error) {
 	if list.IDs[node] {
 		return false, nil
 	}
-	line := encodeLine(string(text), node)
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return false, fmt.Errorf("%s is UTF-16, so nothing was added: save it as UTF-8, or add the line %s with an editor", path, node)
+	}
+	line := lineToAppend(string(text), node)
 	if len(text)+len(line) > maxBytes {
 		return false, fmt.Errorf("%s would exceed %d bytes: remove the ids of expired tickets", path, maxBytes)
 	}
@@ -171,26 +174,14 @@ func Add(path, node string) (added bool, err error) {
 	return err == nil, err
 }
 
-// encodeLine returns the bytes to append to text in order to add a line.
-func encodeLine(text, line string) string {
-	encode := func(s string) string { return s }
-	for bom, order := range map[string]binary.AppendByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
-		if strings.HasPrefix(text, bom) {
-			encode = func(s string) string {
-				var b []byte
-				for _, unit := range utf16.Encode([]rune(s)) {
-					b = order.AppendUint16(b, unit)
-				}
-				return string(b)
-			}
-		}
-	}
+// lineToAppend returns line with the line breaks that it needs at the end of text.
+func lineToAppend(text, line string) string {
 	newline := "\n"
-	if strings.Contains(text, encode("\r\n")) {
+	if strings.Contains(text, "\r\n") {
 		newline = "\r\n"
 	}
-	if text != "" && !strings.HasSuffix(text, encode("\n")) {
+	if text != "" && !strings.HasSuffix(text, "\n") {
 		line = newline + line
 	}
-	return encode(line + newline)
+	return line + newline
 }

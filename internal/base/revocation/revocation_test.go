@@ -70,7 +70,7 @@ func TestAddIsDurable(t *testing.T) {
 	}
 }
 
-// Add preserves the entries, the encoding and the line endings of a file.
+// Add preserves the entries and the line endings of a file, and does not change UTF-16.
 func TestAdd(t *testing.T) {
 	t.Parallel()
 	short := node.Short()
@@ -84,8 +84,8 @@ func TestAdd(t *testing.T) {
 		"":                         short + "\n",
 		"one # no line end":        "one # no line end\n" + short + "\n",
 		"\ufeffone\r\n":            "\ufeffone\r\n" + short + "\r\n",
-		little("one\r\n"):          little("one\r\n" + short + "\r\n"),
-		big("one"):                 big("one\n" + short + "\n"),
+		little("one\r\n"):          "",
+		big("one"):                 "",
 		strings.ToUpper(short):     strings.ToUpper(short),
 		`["one"]`:                  "",
 		strings.Repeat("#", 1<<20): "",

@@ -13,9 +13,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
-// Tokens returns the tokens of a file, one per line and optionally in quotes. It fails if there is no token, or if one of the
-// [Lines] is not a token with at least minLength characters. The error omits the text of the line, which may be a secret.
+// Tokens returns the tokens of a file, one per line and optionally in quotes. It fails if [input.Decode] does, if there is no
+// token, or if one of the [Lines] is not a token with at least minLength characters. The error omits the text of the line,
+// which may be a secret.
 func Tokens(text []byte, minLength int) (tokens []string, err error) {
+	if text, err = input.Decode(text); err != nil {
+		return nil, err
+	}
 	for number, line := range Lines(text) {
 		token := unquote(line)
 		if len(token) < minLength || !isToken(token) {
@@ -32,11 +36,11 @@ func Tokens(text []byte, minLength int) (tokens []string, err error) {
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Lines yields the lines of a file that are neither blank nor # comments, without surrounding white space, and their numbers,
-// which start at 1. The file is UTF-8, or has a byte-order mark.
+// Lines yields the lines of a decoded file that are neither blank nor # comments, without surrounding white space, and their numbers,
+// which start at 1.
 func Lines(text []byte) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		for i, line := range strings.Split(lineEnds.Replace(string(input.StripBOM(text))), "\n") {
+		for i, line := range strings.Split(lineEnds.Replace(string(text)), "\n") {
 			line = strings.TrimFunc(line, isPadding)
 			if line != "" && line[0] != '#' && !yield(i+1, line) {
 				return

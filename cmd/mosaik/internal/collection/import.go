@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/text/encoding"
+
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/records"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -29,7 +31,7 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 	if fields == nil {
 		return k.importExport(ctx, c)
 	}
-	in := &importInput{kind: k, fields: *fields, text: input.Reader(c.In)}
+	in := &importInput{kind: k, fields: *fields, text: c.In}
 	defer in.close()
 	c.checkFirstWrite = func() (bool, error) {
 		return true, in.convert(records.Types{Key: "postcard/1 string", Priority: "postcard/1 i64", Value: jsonvalue.Type})
@@ -57,7 +59,13 @@ const maxHeadBytes = 8 << 20
 // rejected before the rest is read.
 func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int, err error) {
 	in := input.Reader(c.In)
-	readHead := sync.OnceValues(func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, maxHeadBytes)) })
+	readHead := sync.OnceValues(func() ([]byte, error) {
+		head, err := io.ReadAll(io.LimitReader(in, maxHeadBytes))
+		if err == encoding.ErrInvalidUTF8 {
+			return nil, fmt.Errorf("nothing was imported: %w", input.NotUTF8After(head))
+		}
+		return head, err
+	})
 	c.checkFirstWrite = func() (bool, error) {
 		head, err := readHead()
 		if err != nil {
@@ -76,7 +84,8 @@ func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int,
 			return err
 		}
 		all := io.Reader(bytes.NewReader(head))
-		if len(head) == maxHeadBytes {
+		// Only an object can start an export. The head suffices to reject other input, whose first line may never end.
+		if start := bytes.TrimSpace(head); len(head) == maxHeadBytes && (len(start) == 0 || start[0] == '{') {
 			all = io.MultiReader(all, in)
 		}
 		added, existing, err = importLines(ctx, h, all)

@@ -142,12 +142,14 @@ func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) 
 		return err
 	}
 	a.verbatim = p.typ == jsonvalue.Type || jsoncollection.TypeDescription(p.typ) == "string"
-	r := bufio.NewReaderSize(input.Reader(in), batchBytes)
+	undecoded := bufio.NewReaderSize(in, batchBytes) // The decoder returns only a few kilobytes at a time.
+	r := bufio.NewReaderSize(input.Reader(undecoded), batchBytes)
 	var batch lineBatch
 	for n := 1; ; n++ {
-		line, err := readLine(r)
+		raw, err := input.ReadLine(r, maxLineBytes)
+		line := string(raw)
 		if !p.literal {
-			line = strings.TrimPrefix(line, "\uFEFF") // Each of several concatenated files can have a byte-order mark.
+			line = strings.TrimPrefix(line, input.BOM)
 		}
 		if err == nil && (p.literal || strings.TrimSpace(line) != "") {
 			var value text
@@ -157,7 +159,7 @@ func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) 
 				err = errors.New("the lines end with a carriage return only; save the input with LF or CRLF line endings")
 			}
 		}
-		if buffered, _ := r.Peek(r.Buffered()); err == nil && bytes.IndexByte(buffered, '\n') >= 0 {
+		if err == nil && (hasLine(r) || hasLine(undecoded)) {
 			continue
 		}
 		if err := a.appendBatch(ctx, batch); err != nil {
@@ -175,20 +177,10 @@ func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) 
 	}
 }
 
-// readLine returns the next line without its line break. The last line needs none, unless an error has ended the input.
-func readLine(r *bufio.Reader) (string, error) {
-	var line []byte
-	for {
-		part, err := r.ReadSlice('\n')
-		switch line = append(line, part...); {
-		case len(line) > maxLineBytes:
-			return "", fmt.Errorf("it is longer than %d MiB", maxLineBytes>>20)
-		case err == nil || err == io.EOF && len(line) > 0:
-			return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), nil
-		case err != bufio.ErrBufferFull:
-			return "", err
-		}
-	}
+// hasLine reports whether the end of a line has arrived in the buffer of r.
+func hasLine(r *bufio.Reader) bool {
+	buffered, _ := r.Peek(r.Buffered())
+	return bytes.IndexByte(buffered, '\n') >= 0
 }
 
 // lineBatch holds items and their line numbers.

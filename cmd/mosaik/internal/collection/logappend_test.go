@@ -115,6 +115,21 @@ func TestAppendLinesInSmallBatches(t *testing.T) {
 	}
 }
 
+// The lines that have arrived share an append, although the decoder returns them in small parts.
+func TestAppendLinesInLargeBatches(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestLog[string](t)
+		in := strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 100))
+		if _, err := l.appendLines(AppendOptions{Source: "file"}, in); err != nil {
+			t.Fatal(err)
+		}
+		if last, _, err := l.client.LastSequence(t.Context(), "file"); err != nil || last != 1 {
+			t.Errorf("the last append starts at line %d (%v), want one append", last, err)
+		}
+	})
+}
+
 // chunks returns a reader that delivers n lines at a time.
 func chunks(lines []string, n int) io.Reader {
 	var parts []io.Reader

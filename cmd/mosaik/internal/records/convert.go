@@ -133,6 +133,15 @@ func (t *Table) Convert(out *spool.Buffer, types Types) error {
 
 func (t *Table) newConverter(types Types) (c *converter, err error) {
 	c = &converter{Table: t, members: make(map[string]string), inferred: make(map[string]cellType)}
+	for _, name := range t.options.Number {
+		field, err := t.field(name)
+		if err != nil {
+			return nil, err
+		}
+		if column := t.columns[field]; column != nil {
+			column.declaredNumber = true
+		}
+	}
 	if c.key, err = t.newPart(types.Key, t.options.Key); err != nil {
 		return nil, err
 	}
@@ -212,28 +221,16 @@ func (c *converter) inferTypes(fields []string) (err error) {
 		}
 		c.inferred[field] = textCell
 	}
-	var columns []*columnStats
+	quotesMarkText := c.hasUnquotedNumbers()
 	for _, f := range fields {
 		switch {
 		case c.inferred[f] != "":
 		case c.key.is(f) && c.key.schema.Type == textCell:
 			c.inferred[f] = textCell
 		default:
-			columns = append(columns, &columnStats{name: f})
-		}
-	}
-	err = c.scan(func(r record) error {
-		for _, s := range columns {
-			s.add(&r, c.options.DecimalComma)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	for _, s := range columns {
-		if c.inferred[s.name], err = c.inferType(s); err != nil {
-			return err
+			if c.inferred[f], err = c.inferType(f, quotesMarkText); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -280,7 +277,7 @@ func (c *converter) identifier(r record, p *part) (text json.RawMessage, encoded
 	case c.csv && shortened.MatchString(cell):
 		return nil, nil, fmt.Errorf("%s looks like a long number that a spreadsheet has rounded; format the column as text", cell)
 	case isText:
-		if v, err = c.parseCell(cell, p.schema.cellType(cell)); err != nil {
+		if v, err = c.parseCell(p.field, cell, p.schema.cellType(cell)); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -363,7 +360,7 @@ func (c *converter) member(r record, field string, s *schema) (any, error) {
 	if !ok {
 		typ = s.cellType(cell)
 	}
-	v, err := c.parseCell(cell, typ)
+	v, err := c.parseCell(field, cell, typ)
 	if err != nil {
 		return nil, c.fieldError(r, field, err)
 	}

@@ -2,15 +2,11 @@ package records
 
 import (
 	"cmp"
-	"encoding/csv"
-	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode"
+	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
@@ -25,126 +21,96 @@ const commonDelimiters = ",;\t|"
 // separatorLine matches the line with which Excel announces the delimiter.
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([^"\r\n])"?[,;\t]*\r?\n`)
 
-func newReader(in io.Reader, delimiter rune) *csv.Reader {
-	r := csv.NewReader(in)
-	r.Comma, r.FieldsPerRecord = delimiter, -1
-	r.TrimLeadingSpace = !unicode.IsSpace(delimiter) // It would remove empty cells otherwise.
-	return r
-}
-
-// findHeader sets the line of the header and the delimiter.
-func (t *Table) findHeader() error {
-	in, first, delimiters := t.source.open(), 1, commonDelimiters
-	isFiller := func(r rune) bool { return unicode.IsSpace(r) || r == '"' || strings.ContainsRune(delimiters, r) }
-	var candidates []string // the lines from first on
-	for n := 1; len(candidates) <= maxTitleLines; n++ {
-		line, err := in.ReadString('\n')
-		if ignoreEOF(err) != nil {
-			return err
-		}
-		if line == "" {
+// findHeader sets the line of the header and the delimiter. head is the start of the file. The header is the first line with
+// the column that the options name or, failing that, the first line that is not empty.
+func (t *Table) findHeader(head string) error {
+	t.headerLine = 1
+	delimiters := commonDelimiters
+	if m := separatorLine.FindStringSubmatch(head); m != nil {
+		t.headerLine, delimiters, head = 2, m[1], head[len(m[0]):]
+	}
+	if d := strings.NewReplacer("tab", "\t", `\t`, "\t").Replace(t.options.Delimiter); utf8.RuneCountInString(d) == 1 {
+		delimiters = d
+	} else if d != "" {
+		return fmt.Errorf(`--delimiter: %q is neither one character nor "tab"`, t.options.Delimiter)
+	}
+	for line := range strings.Lines(head) {
+		if strings.Trim(line, delimiters+"\" \t\r\n") != "" {
 			break
 		}
-		switch m := separatorLine.FindStringSubmatch(line); {
-		case n == 1 && m != nil:
-			first, delimiters = 2, m[1]
-		case len(candidates) == 1 && strings.TrimFunc(candidates[0], isFiller) == "":
-			first, candidates[0] = n, line
-		default:
-			candidates = append(candidates, line)
-		}
+		t.headerLine, head = t.headerLine+1, head[len(line):]
 	}
-	at, delimiter := t.chooseHeader(candidates, delimiters)
-	t.headerLine, t.delimiter = first+at, delimiter
-	return nil
-}
-
-// chooseHeader returns the index of the header among the lines, and the delimiter. The header is the first line with the
-// column that the options name or, failing that, the first line. Of several delimiters, the one that yields the most
-// columns wins.
-func (t *Table) chooseHeader(candidates []string, delimiters string) (at int, delimiter rune) {
-	for _, wanted := range []string{cmp.Or(t.options.Key, t.options.Value), ""} {
-		for i := range candidates {
-			columns := 0
-			for _, d := range delimiters {
-				cells, err := newReader(strings.NewReader(strings.Join(candidates[i:], "")), d).Read()
-				if err == nil && strings.TrimSpace(candidates[i]) != "" && len(cells) > columns && (wanted == "" || matchingNames(cells, wanted) != nil) {
-					columns, delimiter = len(cells), d
-				}
-			}
-			if columns > 0 {
+	if wanted := cmp.Or(t.options.Key, t.options.Value); wanted != "" {
+		for i, rest := 0, head; i <= maxTitleLines; i++ {
+			line, next, _ := strings.Cut(rest, "\n")
+			found := delimitersOf(rest, delimiters, func(cells []string) bool { return matchingNames(cells, wanted) != nil })
+			if found != nil && strings.TrimSpace(line) != "" {
+				t.headerLine += i
 				if i > 0 {
 					t.Warnings = append(t.Warnings, "skipped "+humanize.Count(i, "line")+" above the header")
 				}
-				return i, delimiter
+				return t.chooseDelimiter(rest, string(found), true)
 			}
-			if wanted == "" {
-				break
-			}
+			rest = next
 		}
+		return t.chooseDelimiter(head, delimiters, true) // The error about the missing column lists the others.
 	}
-	return 0, []rune(delimiters)[0]
+	return t.chooseDelimiter(head, delimiters, delimiters != commonDelimiters)
 }
 
-// scanCSV reads the header and the rows. It trims the cells that are not quoted, and skips empty rows and repeated
-// headers.
-func (t *Table) scanCSV(each func(record) error) error {
-	start, at := t.source.newCursor(), t.source.newCursor()
-	if _, err := start.seek(t.headerLine, 1); err != nil {
-		return err
-	}
-	r, skipped, rows := newReader(start.in, t.delimiter), t.headerLine-1, 0
-	var header []string
-	for {
-		cells, err := r.Read()
-		if e, ok := errors.AsType[*csv.ParseError](err); ok && e.StartLine != e.Line {
-			return fmt.Errorf("line %d: a quoted cell of this row does not end properly: %w in line %d", skipped+e.StartLine, e.Err, skipped+e.Line)
-		} else if ok {
-			return fmt.Errorf(`line %d, column %d: %w; quote the cell and write each " in it as ""`, skipped+e.Line, e.Column, e.Err)
-		} else if err != nil {
-			return ignoreEOF(err)
-		}
-		for i := range cells {
-			line, column := r.FieldPos(i)
-			first, err := at.seek(skipped+line, column)
-			if err != nil {
-				return err
-			}
-			if first != '"' {
-				cells[i] = strings.TrimSpace(cells[i])
-				if header == nil && strings.Contains(cells[i], "\r") {
-					if err := t.reportCRInHeader(skipped + line); err != nil {
-						return err
-					}
-				}
-			}
-		}
-		line, _ := r.FieldPos(0)
-		switch {
-		case header == nil:
-			header, err = t.setHeader(skipped+line, cells)
-		case strings.TrimSpace(strings.Join(cells, "")) == "":
-		case len(t.fields) > 1 && slices.EqualFunc(cells, header, func(cell, name string) bool { return headerName(cell) == name }):
-		default:
-			err = t.scanRow(skipped+line, rows, header, cells, each)
-			rows++
-		}
-		if err != nil {
-			return err
+// delimitersOf returns the delimiters with which the first row of text satisfies accept.
+func delimitersOf(text, delimiters string, accept func(cells []string) bool) (found []rune) {
+	for _, d := range delimiters {
+		if cells, err := newReader(strings.NewReader(text), d).Read(); err == nil && accept(cells) {
+			found = append(found, d)
 		}
 	}
+	return found
 }
 
-// reportCRInHeader handles an unquoted CR in a header. If most rows end with LF, it can be part of a name, and causes only a warning.
-func (t *Table) reportCRInHeader(line int) error {
-	if ends := &t.source.ends; ends.cr >= ends.lf {
-		return fmt.Errorf("line %d: the header ends with CR, but other lines end with LF; save the file with one kind of line end", line)
+// chooseDelimiter selects the only delimiter that splits the header, which starts text, and fits all rows. A line without a
+// delimiter can also be a title or an item of a plain list, so it is a header only if allowSingle is set.
+func (t *Table) chooseDelimiter(text, delimiters string, allowSingle bool) error {
+	found := delimitersOf(text, delimiters, func(cells []string) bool { return len(cells) > 1 })
+	if found == nil {
+		t.delimiter, _ = utf8.DecodeRuneInString(delimiters)
+		if allowSingle {
+			return nil
+		}
+		return fmt.Errorf("line %d is neither a JSON object nor a header with several columns; "+
+			"remove the lines above the header, or use --delimiter, which also accepts a single column", t.headerLine)
 	}
-	warning := fmt.Sprintf("line %d: the text after a CR was read as part of the header, because the other lines end with LF", line)
-	if !slices.Contains(t.Warnings, warning) {
-		t.Warnings = append(t.Warnings, warning)
+	fitting := found
+	if len(found) > 1 {
+		fitting = slices.DeleteFunc(slices.Clone(found), func(d rune) bool {
+			trial := Table{source: t.source, headerLine: t.headerLine, delimiter: d}
+			return trial.scanCSV(func(record) error { return nil }) != nil
+		})
 	}
+	if len(fitting) != 1 {
+		return fmt.Errorf("line %d: the header has the delimiters %q; choose one with --delimiter", t.headerLine, found)
+	}
+	t.delimiter = fitting[0]
 	return nil
+}
+
+// scanCSV reads the header and the rows. It skips empty rows and repeated headers.
+func (t *Table) scanCSV(each func(record) error) error {
+	rows, err := t.source.newRowReader(t.headerLine, t.delimiter)
+	var header []string
+	for err == nil {
+		var r row
+		switch r, err = rows.read(); {
+		case err != nil:
+		case header == nil:
+			header, err = t.setHeader(r.line, r.cells)
+		case strings.TrimSpace(strings.Join(r.cells, "")) == "":
+		case len(t.fields) > 1 && slices.EqualFunc(r.cells, header, func(cell, name string) bool { return headerName(cell) == name }):
+		default:
+			err = t.scanRow(r, header, each)
+		}
+	}
+	return ignoreEOF(err)
 }
 
 func headerName(cell string) string { return strings.Join(strings.Fields(input.Text(cell)), " ") }
@@ -166,17 +132,21 @@ func (t *Table) setHeader(line int, cells []string) ([]string, error) {
 	return cells, nil
 }
 
-// scanRow passes a row to each. index is the number of earlier rows.
-func (t *Table) scanRow(line, index int, header, cells []string, each func(record) error) error {
-	r := record{line, make(map[string]any, len(t.fields))}
-	for i, cell := range cells {
+// scanRow passes a row to each.
+func (t *Table) scanRow(row row, header []string, each func(record) error) error {
+	r := record{line: row.line, values: make(map[string]any, len(t.fields)), quoted: make(map[string]bool)}
+	for i, cell := range row.cells {
 		switch {
 		case i < len(header) && header[i] != "":
 			r.values[header[i]] = cell
+			if row.quoted[i] && !strings.ContainsRune(cell, t.delimiter) {
+				r.quoted[header[i]] = true
+			}
 		case cell == "":
-		case i == 0 && (cell == strconv.Itoa(index) || cell == strconv.Itoa(index+1)): // the row number of pandas or R
+		case i == 0 && strings.Trim(cell, "0123456789") == "": // the index of pandas or R
+			t.hasIndex = true
 		default:
-			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, or quote a cell that contains the delimiter", line, i+1, cell)
+			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, quote a cell that contains the delimiter, or remove the lines above the header", r.line, i+1, cell)
 		}
 	}
 	if len(r.values) < len(t.fields) {

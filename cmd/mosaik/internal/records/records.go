@@ -26,7 +26,12 @@ type Options struct {
 	Priority string   // the field with the priority of a job; if empty, the priority is zero
 	Ignore   []string // fields to leave out
 	Text     []string // CSV columns that hold text, even if it looks like numbers or booleans
+	Number   []string // CSV columns that hold numbers, even if they are ambiguous or look like codes
 
+	// Encoding is the WHATWG label of the encoding of a file without a byte-order mark. The default is UTF-8.
+	Encoding string
+	// Delimiter is one character or "tab". If it is set, the file is CSV.
+	Delimiter string
 	// DecimalComma is set if the numbers of a CSV file are written like 1.234,5.
 	DecimalComma bool
 }
@@ -42,9 +47,12 @@ type Table struct {
 	firstLine map[string]int // the line of the first record with each field
 	count     int            // the number of records
 	source    source
-	// headerLine and delimiter describe a CSV file.
+
+	// These fields describe a CSV file.
 	headerLine int
 	delimiter  rune
+	hasIndex   bool // the first column has no name, and holds integers
+	columns    map[string]*column
 }
 
 // record is one row or object.
@@ -52,15 +60,24 @@ type record struct {
 	line int
 	// values holds a string for each cell of a CSV row, and the result of parseValue for each member of an object.
 	values map[string]any
+	// quoted holds the columns whose cells are in quotes, although they do not contain the delimiter.
+	quoted map[string]bool
 }
 
-// commentedJSON matches JSON below comment lines, which would otherwise be read as CSV.
-var commentedJSON = regexp.MustCompile(`^((#|//|/\*).*\s+)+[{\[]`)
+// maxHeadBytes is the size of the start of a file from which its format and its header are determined.
+const maxHeadBytes = 1 << 20
 
-// Parse reads CSV with a header row, a sequence of JSON objects such as JSON Lines, or a JSON array of objects. The text
-// may have a byte-order mark, and may be UTF-16 if it has one. The caller must close the table.
+var (
+	// commentedJSON matches JSON below comment lines, which would otherwise be read as CSV.
+	commentedJSON = regexp.MustCompile(`^((#|//|/\*).*\n\s*)+(\[\s*)?\{`)
+	// bracketedName matches the first column of a header such as "[Order ID],[Name]".
+	bracketedName = regexp.MustCompile(`^\[[^][{}",\n]+\][` + commonDelimiters + `]`)
+)
+
+// Parse reads CSV with a header row, a sequence of JSON objects such as JSON Lines, or a JSON array of objects. If the file
+// has several possible meanings, the error names the flag that selects one. The caller must close the table.
 func Parse(r io.Reader, o Options) (*Table, error) {
-	t := &Table{options: o, firstLine: make(map[string]int)}
+	t := &Table{options: o, firstLine: make(map[string]int), columns: make(map[string]*column)}
 	if err := t.load(r); err != nil {
 		t.Close()
 		return nil, err
@@ -73,10 +90,7 @@ func (t *Table) Close() { t.source.spool.Close() }
 
 // load copies the file, checks its syntax and collects its fields.
 func (t *Table) load(in io.Reader) error {
-	if _, err := io.Copy(&t.source, input.Reader(in)); err != nil {
-		return err
-	}
-	if err := t.source.checkEncoding(); err != nil {
+	if err := t.source.load(in, t.options.Encoding); err != nil {
 		return err
 	}
 	if err := t.detectFormat(); err == io.EOF {
@@ -93,13 +107,18 @@ func (t *Table) load(in io.Reader) error {
 				t.firstLine[name], added = r.line, append(added, name)
 			}
 		}
-		if !t.csv {
+		if t.csv {
+			t.addToColumns(r)
+		} else {
 			slices.Sort(added)
 			t.fields = append(t.fields, added...)
 		}
 		t.count, last = t.count+1, r
 		return nil
 	})
+	if t.hasIndex {
+		t.Warnings = append(t.Warnings, "skipped the first column, which has integers but no name")
+	}
 	if t.csv {
 		t.warnAboutTotal(last)
 	}
@@ -107,26 +126,23 @@ func (t *Table) load(in io.Reader) error {
 }
 
 // detectFormat distinguishes CSV from JSON. It returns io.EOF if the file has only white space.
-func (t *Table) detectFormat() (err error) {
-	in, first := t.source.open(), ' '
-	for unicode.IsSpace(first) {
-		if first, _, err = in.ReadRune(); err != nil {
-			return err
-		}
-	}
-	_ = in.UnreadRune()    // It cannot fail after ReadRune.
-	start, _ := in.Peek(3) // The file may be shorter.
-	switch {
-	case string(start) == "```":
+func (t *Table) detectFormat() error {
+	head, err := io.ReadAll(io.LimitReader(t.source.open(), maxHeadBytes))
+	switch start := strings.TrimSpace(string(head)); {
+	case err != nil:
+		return err
+	case start == "" && len(head) < maxHeadBytes:
+		return io.EOF
+	case t.options.Delimiter != "":
+	case strings.HasPrefix(start, "```"):
 		return errors.New("the input starts with a Markdown code fence; remove the lines with ```")
-	case commentedJSON.MatchReader(in):
+	case commentedJSON.MatchString(start):
 		return errors.New("the input starts with a comment, which JSON does not allow; remove it")
-	case first == '{' || first == '[':
+	case start == "", start[0] == '{', start[0] == '[' && !bracketedName.MatchString(start):
 		return nil
-	default:
-		t.csv = true
-		return t.findHeader()
 	}
+	t.csv = true
+	return t.findHeader(string(head))
 }
 
 // scan reads the file again, and calls each for its records until the first error.
@@ -139,10 +155,12 @@ func (t *Table) scan(each func(record) error) error {
 
 // scanJSON reads a sequence of objects or arrays of objects.
 func (t *Table) scanJSON(each func(record) error) error {
-	d, at, inArray := json.NewDecoder(t.source.open()), t.source.newCursor(), false
+	limiter := &recordLimiter{in: t.source.open()}
+	d, at, inArray := json.NewDecoder(limiter), t.source.newCursor(), false
 	for {
 		decoded := d.InputOffset()
 		next, err := at.skipWhile(func(b byte) bool { return at.offset < decoded || strings.IndexByte(", \t\r\n", b) >= 0 })
+		limiter.start = at.offset
 		var raw json.RawMessage
 		switch {
 		case err == io.EOF && inArray:
@@ -165,7 +183,7 @@ func (t *Table) scanJSON(each func(record) error) error {
 		if err != nil {
 			return fmt.Errorf("line %d: %w", at.line, err)
 		}
-		if err := each(record{at.line, object}); err != nil {
+		if err := each(record{line: at.line, values: object}); err != nil {
 			return err
 		}
 	}
@@ -205,6 +223,9 @@ func parseValue(raw jsonvalue.Raw) any {
 
 // syntaxError locates the error in the record at a cursor. The cursor cannot be used afterwards.
 func (t *Table) syntaxError(at *cursor, err error) error {
+	if errors.Is(err, errTooLarge) {
+		return fmt.Errorf("line %d: %w", at.line, errTooLarge)
+	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("line %d: the input is truncated: the record does not end", at.line)
 	}
@@ -222,8 +243,11 @@ func (t *Table) syntaxError(at *cursor, err error) error {
 	return fmt.Errorf("line %d, column %d: invalid JSON: %w", at.line, at.column, err)
 }
 
-// fieldError returns an error that names the line and the field.
+// fieldError returns an error that names the line and the field. An ambiguity already names them.
 func (t *Table) fieldError(r record, field string, err error) error {
+	if _, ok := err.(ambiguity); ok {
+		return err
+	}
 	return fmt.Errorf("line %d, %s %q: %w", r.line, t.noun(), field, err)
 }
 

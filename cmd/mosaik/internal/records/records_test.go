@@ -2,6 +2,7 @@ package records
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/spool"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func typeOf[T any]() string {
@@ -69,9 +71,6 @@ func TestFormats(t *testing.T) {
 	for name, text := range map[string]string{
 		"plain":           plain,
 		"byte-order mark": "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n"),
-		"CR":              strings.ReplaceAll(plain, "\n", "\r"),
-		"CR, final LF":    strings.ReplaceAll(plain, "\n", "\r") + "\n",
-		"CR, first LF":    "sep=,\n" + strings.ReplaceAll(plain, "\n", "\r"),
 		"UTF-16":          inUTF16(tabs),
 		"sep line":        "sep=:\r\n" + strings.ReplaceAll(tabs, "\t", ":"),
 		"semicolons":      strings.ReplaceAll(tabs, "\t", ";"),
@@ -107,6 +106,11 @@ func TestConversions(t *testing.T) {
 		{"ID,Unit Price,stock,ACTIVE,zip,note,tags,added\n18446744073709551615,2.50,3.0,1,123,,\"[\"\"a\"\"]\",", byID, productMap,
 			`{"key":18446744073709551615,"value":{"Active":true,"Stock":3,"Tags":["a"],"UnitPrice":2.5,"Zip":"123"}}`},
 		{`{"id":"5","unit_price":1,"note":null}`, byID, productMap, `{"key":5,"value":{"UnitPrice":1}}`},
+		{"id;v\na;1.500", Options{Key: "id", Value: "v", DecimalComma: true}, jsonMap, `{"key":"a","value":1500}`},
+		{"id;v\na;1.500", Options{Key: "id", Value: "v", Number: []string{"V"}}, Types{Key: typeOf[string](), Value: typeOf[float64]()}, `{"key":"a","value":1.5}`},
+		{"id,v\na,caf\xe9 \x80", Options{Key: "id", Encoding: "cp1252"}, stringMap, `{"key":"a","value":"café €"}`},
+		{"\ufeffid,v\na,café", Options{Key: "id", Encoding: "latin1"}, stringMap, `{"key":"a","value":"café"}`},
+		{inUTF16("id\tv\na\té")[2:], Options{Key: "id", Encoding: "utf-16le", Delimiter: "tab"}, stringMap, `{"key":"a","value":"é"}`},
 		{"id\nb\nid\nb", byID, Types{Key: typeOf[string]()}, `{"key":"b"}` + "\n" + `{"key":"id"}`},
 		{"a;b\n1;x\n1;x", Options{}, Types{Value: jsonvalue.Type}, `{"value":{"a":1,"b":"x"}}` + "\n" + `{"value":{"a":1,"b":"x"}}`},
 		{"id,p,v\na,2,x", Options{Key: "id", Priority: "p"}, Types{typeOf[string](), typeOf[int](), typeOf[string]()}, `{"priority":2,"key":"a","value":"x"}`},
@@ -133,11 +137,14 @@ func TestErrors(t *testing.T) {
 		{"id,v\n1.23457E+17,1", jsonMap, `line 2, column "id": 1.23457E+17 looks like`},
 		{"id,v\na,1,5", jsonMap, `line 2, column 3: "5" is in a column without a name`},
 		{"sep=;\nid;v\na", jsonMap, `line 3, column "v": the row ends`},
-		{"id;v\na;1\nb;1,500", jsonMap, `line 3, column "v": "1,500" has a comma`},
-		{"id,v\na,5\" disk", jsonMap, `line 2, column 4: bare "`},
+		{"id;v\na;1\nb;1,500", jsonMap, `line 3, column "v": "1,500" is ambiguous`},
+		{"id;v\na;1\nb;1,5", jsonMap, `line 3, column "v": "1,5" has a comma; use --decimal-comma`},
+		{"id;unit price\n1;2\n2;1.500", productMap, `line 3, column "unit price": "1.500" is ambiguous`},
+		{"id,v\na,\"5\" disk\"\nb,1", jsonMap, `line 2: a quoted cell`},
+		{"id,v\na,\"open\nb,\"x\"\n", jsonMap, `line 2: a quoted cell does not end properly in line 3`},
 		{"id,v\na,\"open\nb,1\n", jsonMap, `line 2: a quoted cell`},
-		{"id,v\na,caf\xe9", jsonMap, `line 2: the text is not UTF-8`},
-		{"PK\x03\x04\x00", jsonMap, `not text`},
+		{"id,v\na,caf\xe9", jsonMap, `line 2 has a NUL byte or is not UTF-8; save the file as UTF-8 ("CSV UTF-8" in Excel), or name its encoding with --encoding`},
+		{"PK\x03\x04\x00", jsonMap, `NUL byte`},
 		{"{\"id\":1}\n{\"x\":2}", jsonMap, `line 2, field "id": it is missing`},
 		{"[{\"id\":1},\n {\"id\":é}]", jsonMap, `line 2, column 8: invalid JSON`},
 		{"[{\"id\":1},\n", jsonMap, `truncated`},
@@ -165,6 +172,7 @@ func TestWarnings(t *testing.T) {
 		"id,v\na,1\nb,n/a":         `"v" is imported as text, because line 3 has "n/a"`,
 		"id,v\na,$1.50\nb,$2":      `"v" is imported as text`,
 		"id,v\na,1\nb,2\nTotal:,3": `line 4 starts with "Total:"`,
+		",id\n3,a":                 "skipped the first column",
 		"\n":                       "empty",
 	} {
 		table, err := Parse(strings.NewReader(text), byID)
@@ -226,34 +234,123 @@ func TestDuplicatesAmongManyKeys(t *testing.T) {
 	}
 }
 
-func TestMixedLineEnds(t *testing.T) {
+func TestCarriageReturns(t *testing.T) {
 	for text, want := range map[string]string{
-		"id,v\ra,\"x\n\ny\r\nz\"\r": `"x\n\ny\nz"`,
-		"\nid,v\ra,x\r":             `"x"`,
-		"id,v\ra,x\n":               `"x"`,
-		"id,v\na,\"x\ry\rz\"\n":     `"x\u000dy\u000dz"`,
-		"id,v\na,x\ry\n":            `"x\u000dy"`,
-		"id,v\na,x\ry\rz\n":         `"x\u000dy\u000dz"`,
-		"id,my\rv\na,x\na,x\n":      `"x"`,
-		"id\r,v\r\na\r,x\r\n":       `"x"`,
-		"id,v\r\r\na,x\r\r\n":       `"x"`,
+		"id,v\r\na,\"x\n\ny\r\nz\"\r\n": `"x\n\ny\u000d\nz"`,
+		"id,v\na,\"x\ry\rz\"\n":         `"x\u000dy\u000dz"`,
+		"id,v\r\r\na,x\r\r\n":           `"x"`,
+		"id,v\na,\"x\"\r":               `"x"`,
 	} {
 		if got, err := convert(text, byID, stringMap); err != nil || got != `{"key":"a","value":`+want+`}` {
 			t.Errorf("%q: got %s, %v, want the value %s", text, got, err, want)
 		}
 	}
-	if _, err := convert("sep=,\nid,v\ra,x", byID, stringMap); err == nil || !strings.Contains(err.Error(), "ends with CR") {
-		t.Errorf("got %v, want an error about the line ends", err)
+	for _, text := range []string{
+		"id,v\ra,x\r", "\nid,v\ra,x\n", "sep=,\nid,v\ra,x", "id,v,\ra,x,\r", "id,v\r,x\r", "id,\"v\"\ra,\"x\"\r", "id,v\na,x\ry\n",
+	} {
+		if got, err := convert(text, byID, stringMap); err == nil || !strings.Contains(err.Error(), "LF or CRLF") {
+			t.Errorf("%q: got %s, %v, want an error about the line endings", text, got, err)
+		}
 	}
 }
 
-func TestCRInHeaderWarns(t *testing.T) {
-	table, err := Parse(strings.NewReader("id,v\ra\nb,x\nc,y\n"), byID)
-	if err != nil {
-		t.Fatal(err)
+// firstValue returns the first element of a list of JSON values.
+func firstValue(text string, o Options) (string, error) {
+	lines, err := convert(text, o, Types{Value: jsonvalue.Type})
+	first, _, _ := strings.Cut(lines, "\n")
+	return strings.TrimSuffix(strings.TrimPrefix(first, `{"value":`), "}"), err
+}
+
+// A file with several meanings is rejected, and the flag in the error selects one.
+func TestAmbiguousFiles(t *testing.T) {
+	column := []string{"v"}
+	for _, c := range []struct {
+		text, flag string
+		o          Options
+		want       string
+	}{
+		{"k;v\r\nA;1.500\r\nB;12.000\r\nC;250\r\n", "--decimal-comma", Options{DecimalComma: true}, `{"k":"A","v":1500}`},
+		{"k\tv\nA\t1.500\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1.5}`},
+		{"k,v\nA,1.20\nB,1.2\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"1.20"}`},
+		{"k,v\nA,3.9\nB,3.10\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":3.9}`},
+		{"k,v\nA,\"101,102,103\"\nB,205\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"101,102,103"}`},
+		{"k,v\nA,\"1,500\"\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1500}`},
+		{"k,v\nA,4.00638E+12\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":4006380000000}`},
+		{"k, l;v\nMeier, Ann;Bonn\nLee;Ulm, Donau\n", "--delimiter", Options{Delimiter: ";"}, `{"k, l":"Meier, Ann","v":"Bonn"}`},
+		{"k;v, EUR\r\nTee;9,50\r\n", "--delimiter", Options{Delimiter: ";", DecimalComma: true}, `{"k":"Tee","v, EUR":9.5}`},
+		{"\"a\"\n\"b\"\n\"c\"\n", "--delimiter", Options{Delimiter: ","}, `{"a":"b"}`},
+		{"Prices\nk;v\nA;1\n", "remove the lines above", Options{Value: "v"}, `1`},
+		{"k,v\nA,caf\xe9\n", "--encoding", Options{Encoding: "windows-1252"}, `{"k":"A","v":"café"}`},
+	} {
+		if got, err := firstValue(c.text, Options{}); err == nil || !strings.Contains(err.Error(), c.flag) {
+			t.Errorf("%q: got %s, %v; want an error with %s", c.text, got, err, c.flag)
+		}
+		if got, err := firstValue(c.text, c.o); err != nil || got != c.want {
+			t.Errorf("%q with %s: got %s, %v; want %s", c.text, c.flag, got, err, c.want)
+		}
 	}
-	defer table.Close()
-	if len(table.Warnings) != 1 || !strings.Contains(table.Warnings[0], "after a CR") {
-		t.Errorf("warnings: %q", table.Warnings)
+	for _, o := range []Options{{Encoding: "utf-8"}, {Encoding: "shift_jis"}, {Encoding: "ansi"}} {
+		if got, err := firstValue("k,v\nA,caf\xe9\n", o); err == nil || !strings.Contains(err.Error(), "--encoding") {
+			t.Errorf("%s: got %s, %v", o.Encoding, got, err)
+		}
+	}
+}
+
+func TestOrdinaryFiles(t *testing.T) {
+	for text, want := range map[string]string{
+		"#,Name,Weight [kg]\n1,Tea,2\n":                                `{"#":1,"Name":"Tea","Weight [kg]":2}`,
+		"[Order ID],[Name]\n1,Tea\n":                                   `{"[Name]":"Tea","[Order ID]":1}`,
+		"id\ttitle\n1\t12\" pizza\n2\t16\" pizza\n":                    `{"id":1,"title":"12\" pizza"}`,
+		",sku,n\n3,A,1\n7,B,2\n":                                       `{"n":1,"sku":"A"}`,
+		"\ufeff{\"sku\":\"A\"}\n\ufeff{\"sku\":\"B\"}\n":               `{"sku":"A"}`,
+		"\ufeff\"k\",\"n\"\n\"A\",1\n\ufeff\"k\",\"n\"\n\"B\",2\n\x1a": `{"k":"A","n":1}`,
+		"\"zip\",\"n\"\n\"10115\",2\n":                                 `{"n":2,"zip":"10115"}`,
+		"\"k\",\"n\"\n\"A\",\"2\"\n":                                   `{"k":"A","n":2}`,
+		"n,v\n1,\"1,200.50\"\n":                                        `{"n":1,"v":1200.5}`,
+		"k,v\nA,1.500\n":                                               `{"k":"A","v":1.5}`,
+		"k;v\nA;1.500\nB;0.125\n":                                      `{"k":"A","v":1.5}`,
+		"k,v\nA,9.50\nB,12\nC,3.25\n":                                  `{"k":"A","v":9.5}`,
+		"k,v\nA,9.25E+00\n":                                            `{"k":"A","v":9.25}`,
+		"k,v\nA,1.0\nB,2.25\n":                                         `{"k":"A","v":1}`,
+		"k;v, EUR\nA;9\n":                                              `{"k":"A","v, EUR":9}`,
+	} {
+		if got, err := firstValue(text, Options{}); err != nil || got != want {
+			t.Errorf("%q: got %s, %v; want %s", text, got, err, want)
+		}
+	}
+}
+
+// Marks are removed and lines are counted in all parts of a large file.
+func TestLargeConcatenation(t *testing.T) {
+	const lines = 2 * bufferSize / 13
+	text := strings.Repeat("\ufeff{\"id\":12}\n", lines)
+	if _, err := convert(text, byID, jsonMap); err != nil {
+		t.Error(err)
+	}
+	if _, err := convert(text+"\xe9", byID, jsonMap); !strings.HasPrefix(fmt.Sprint(err), fmt.Sprintf("line %d ", lines+1)) {
+		t.Errorf("got %v, want an error in line %d", err, lines+1)
+	}
+}
+
+// The limits apply to each record, and not to the file.
+func TestRecordLimits(t *testing.T) {
+	tier.Need(t, tier.CI, "it parses 70 MiB")
+	large := strings.Repeat("x", maxRecordBytes)
+	half := large[:maxRecordBytes/2]
+	for text, want := range map[string]string{
+		"id,v\n\na,\"" + strings.Repeat("b,123\n", maxRecordBytes/5): "line 3: the record is larger than 8 MiB",
+		"{\"id\":1}\n{\"id\":\"" + large + "\"}":                     "line 2: the record is larger than 8 MiB",
+		"[\n{\"id\":\"" + large + "\"}]":                             "line 2: the record is larger than 8 MiB",
+		"id" + strings.Repeat(",c", maxColumns):                      "line 1 has more than 16384 columns",
+		"id,v\na," + half + "\nb," + half + "\nc,x":                  "<nil>",
+		strings.Repeat("{\"id\":\""+half+"\"}\n", 3):                 "<nil>",
+	} {
+		table, err := Parse(strings.NewReader(text), byID)
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%.20q: got %v, want %s", text, err, want)
+		}
+		if err == nil {
+			table.Close()
+		}
 	}
 }

@@ -3,10 +3,17 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
+
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
@@ -14,55 +21,77 @@ import (
 // bufferSize is the size of a read from a spool, in bytes.
 const bufferSize = 64 << 10
 
-// source is a copy of the input that can be read several times.
-type source struct {
-	spool   spool.Buffer
-	written int64
-	size    int64 // excludes the Ctrl-Z with which DOS programs end a file
-	ends    lineEnds
-}
+// maxRecordBytes limits the text of a row or an object, which is held in memory. It allows for an element in Base64.
+const maxRecordBytes = 2 * groups.MaxCallBytes
 
-// Write implements io.Writer.
-func (s *source) Write(p []byte) (int, error) {
-	if n := len(bytes.TrimRight(p, "\x1a")); n > 0 {
-		s.size = s.written + int64(n)
-	}
-	s.written += int64(len(p))
-	s.ends.count(p)
-	return s.spool.Write(p)
-}
+var errTooLarge = fmt.Errorf("the record is larger than %d MiB; check for a quote that is not closed", maxRecordBytes>>20)
 
-// open returns a reader of the text, in which lines end with LF or CRLF.
-func (s *source) open() *bufio.Reader {
-	r := io.LimitReader(s.spool.Reader(), s.size)
-	if s.ends.areCR() {
-		r = &crReader{in: r}
-	}
-	return bufio.NewReaderSize(r, bufferSize)
-}
+// source is a copy of the input in UTF-8 that can be read several times.
+type source struct{ spool spool.Buffer }
 
-// checkEncoding fails unless the text is UTF-8. It does not buffer lines, because a JSON array can be a single line.
-func (s *source) checkEncoding() error {
-	var invalid error // reported at the end of the line, unless that has a NUL byte
-	for in, line, offset := s.open(), 1, 0; ; {
-		r, size, err := in.ReadRune()
-		switch {
-		case invalid != nil && (err != nil || r == '\n'):
-			return fmt.Errorf(`line %d: %w; save the file as UTF-8 ("CSV UTF-8" in Excel)`, line, invalid)
-		case err != nil:
-			return ignoreEOF(err)
-		case r == 0:
-			return fmt.Errorf("line %d has a NUL byte, so the input is not text, or is UTF-16 without a byte-order mark; save it as CSV or JSON in UTF-8", line)
-		case r == '\n':
-			line, offset = line+1, 0
-		case r == utf8.RuneError && size == 1 && invalid == nil:
-			_ = in.UnreadRune() // The byte is buffered, so neither call can fail.
-			b, _ := in.ReadByte()
-			invalid = input.InvalidUTF8(offset, b)
-		default:
-			offset += size
+// load decodes and copies the input. It removes the byte-order marks of concatenated files, and the Ctrl-Z with which DOS
+// programs end a file. An empty name means UTF-8.
+func (s *source) load(in io.Reader, name string) error {
+	var unmarked transform.Transformer = transform.Nop
+	if name != "" {
+		e, err := htmlindex.Get(name)
+		if err != nil {
+			return fmt.Errorf("--encoding: %q is unknown; use a name such as windows-1252, macintosh, shift_jis or utf-16le", name)
 		}
+		unmarked = transform.Chain(e.NewDecoder(), runes.Map(replacementToNUL))
 	}
+	r := bufio.NewReaderSize(transform.NewReader(in, input.Decoder(unmarked)), bufferSize)
+	for line, previous := 1, byte('\n'); ; {
+		part, err := r.Peek(bufferSize)
+		if end := bytes.LastIndexByte(part, '\n'); err == nil && end >= 0 {
+			part = part[:end+1] // A byte-order mark must not be split between two parts.
+		}
+		_, _ = r.Discard(len(part)) // The bytes are buffered.
+		text, _, hasNUL := bytes.Cut(part, []byte{0})
+		line += bytes.Count(text, []byte("\n"))
+		if hasNUL || err == encoding.ErrInvalidUTF8 {
+			return fmt.Errorf(`line %d has a NUL byte or is not %s; save the file as UTF-8 ("CSV UTF-8" in Excel), `+
+				"or name its encoding with --encoding, such as windows-1252 or utf-16le", line, cmp.Or(name, "UTF-8"))
+		}
+		if previous == '\n' {
+			text = bytes.TrimPrefix(text, []byte(input.BOM))
+		}
+		text = bytes.ReplaceAll(text, []byte("\n"+input.BOM), []byte("\n"))
+		if err != nil {
+			s.spool.Append(bytes.TrimRight(text, "\x1a"))
+			return ignoreEOF(err)
+		}
+		s.spool.Append(text)
+		previous = part[len(part)-1]
+	}
+}
+
+// replacementToNUL makes load reject the bytes that an encoding lacks, which its decoder replaces without an error.
+func replacementToNUL(r rune) rune {
+	if r == utf8.RuneError {
+		return 0
+	}
+	return r
+}
+
+func (s *source) open() *bufio.Reader { return bufio.NewReaderSize(s.spool.Reader(), bufferSize) }
+
+// recordLimiter keeps a decoder from buffering more than one record of the maximum size.
+type recordLimiter struct {
+	in    io.Reader
+	read  int64 // the number of bytes that Read has returned
+	start int64 // the offset of the current record, which the caller advances
+}
+
+// Read implements io.Reader.
+func (l *recordLimiter) Read(p []byte) (int, error) {
+	left := l.start + maxRecordBytes + 1 - l.read // A decoder needs one more read to find the end of the input.
+	if left <= 0 {
+		return 0, errTooLarge
+	}
+	n, err := l.in.Read(p[:min(int64(len(p)), left)])
+	l.read += int64(n)
+	return n, err
 }
 
 func ignoreEOF(err error) error {
@@ -99,10 +128,4 @@ func (c *cursor) skipWhile(skip func(next byte) bool) (byte, error) {
 		c.offset++
 		c.byteColumn++
 	}
-}
-
-// seek advances to a byte of a line, and returns that byte. It returns zero at the end of the text.
-func (c *cursor) seek(line, byteColumn int) (byte, error) {
-	b, err := c.skipWhile(func(byte) bool { return c.line < line || c.line == line && c.byteColumn < byteColumn })
-	return b, ignoreEOF(err)
 }

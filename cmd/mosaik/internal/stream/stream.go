@@ -257,21 +257,23 @@ var errEmptyInput = errors.New("the input is empty")
 // sends a read error to failed, and calls onEmpty if it read no line.
 func scanLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- error, onEmpty func()) {
 	defer close(lines)
-	s := bufio.NewScanner(in)
-	s.Buffer(nil, maxLineBytes)
-	n := 1
-	for ; s.Scan(); n++ {
+	r := bufio.NewReader(in)
+	for n := 1; ; n++ {
+		line, err := input.ReadLine(r, maxLineBytes)
+		if err != nil {
+			if err != io.EOF {
+				failed <- fmt.Errorf("read line %d of the input: %w", n, err)
+			}
+			if n == 1 {
+				onEmpty()
+			}
+			return
+		}
 		select {
-		case lines <- append([]byte(nil), s.Bytes()...):
+		case lines <- line:
 		case <-ctx.Done():
 			return
 		}
-	}
-	if err := s.Err(); err != nil {
-		failed <- fmt.Errorf("read line %d of the input: %w", n, err)
-	}
-	if n == 1 {
-		onEmpty()
 	}
 }
 
@@ -356,9 +358,6 @@ type document struct{ text json.RawMessage }
 
 func parseDocument(line []byte) (document, error) {
 	var d document
-	if err := input.CheckUTF8(line); err != nil {
-		return d, err
-	}
 	err := d.UnmarshalBinary(line)
 	return d, err
 }

@@ -172,14 +172,16 @@ func TestInvalidLinesAreSkipped(t *testing.T) {
 				t.Errorf("the log does not contain %q:\n%s", want, log)
 			}
 		}
-		c.In = strings.NewReader("1\n\"" + strings.Repeat("x", maxLineBytes) + "\"\n")
 		c.Count = 1
-		go func() { done <- Subscribe(ctx, c) }()
-		if err := Publish(ctx, c); err == nil || !strings.Contains(err.Error(), "line 2") {
-			t.Errorf("oversized line: got %v", err)
-		}
-		if err := <-done; err != nil {
-			t.Fatal(err)
+		for want, line := range map[string]string{"it is longer": `"` + strings.Repeat("x", maxLineBytes) + `"`, "the text is not UTF-8": "2\xe9"} {
+			c.In = strings.NewReader("1\n" + line + "\n")
+			go func() { done <- Subscribe(ctx, c) }()
+			if err := Publish(ctx, c); err == nil || !strings.Contains(err.Error(), "line 2 of the input: "+want) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
 		}
 	})
 }

@@ -4,9 +4,7 @@ package tdxcmd
 import (
 	"bytes"
 	"crypto/ed25519"
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,7 +12,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,7 +86,7 @@ func (f *evidenceFlags) load(cmd *cobra.Command, args []string) (e attest.Eviden
 		if err != nil {
 			return e, q, err
 		}
-		e.Quote = decodeQuote(data)
+		e.Quote = data
 	}
 	if f.log != "" {
 		if e.Log, err = input.ReadFile(f.log, maxEvidenceBytes); err != nil {
@@ -113,21 +110,6 @@ func looksLikeSNP(b []byte) bool {
 	}
 	version := binary.LittleEndian.Uint32(b)
 	return version >= 2 && version <= 5 && binary.LittleEndian.Uint32(b[algorithmOffset:]) == 1
-}
-
-// decodeQuote returns the raw bytes of a quote that is encoded as binary, hexadecimal or Base64.
-func decodeQuote(data []byte) []byte {
-	if len(data) > 1 && (data[0] == 4 || data[0] == 5) && data[1] == 0 { // a binary quote starts with version 4 or 5
-		return data
-	}
-	digits := strings.Join(strings.Fields(input.Setting(string(data))), "")
-	if b, err := hex.DecodeString(strings.TrimPrefix(digits, "0x")); err == nil {
-		return b
-	}
-	if b, err := base64.StdEncoding.DecodeString(digits); err == nil {
-		return b
-	}
-	return data
 }
 
 // verify verifies the evidence as a node would, except that it accepts any report data.

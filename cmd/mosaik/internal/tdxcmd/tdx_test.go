@@ -203,24 +203,17 @@ func TestTDXLearnAndCheck(t *testing.T) {
 	if p, err := attest.ParseProfile([]byte(text)); err != nil || !p.SignedBy(publisher.Crypto().(ed25519.PublicKey)) {
 		t.Errorf("the profile is not signed by the publisher: %v", err)
 	}
-	raw, err := os.ReadFile(realTDX + "tdx_quote")
-	if err != nil {
-		t.Fatal(err)
-	}
-	asHex := filepath.Join(dir, "quote.hex")
-	if err := os.WriteFile(asHex, []byte("0x"+hex.EncodeToString(raw)+"\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, _, err := runTDX(t, noTDX, "check", profile, asHex); err != nil || out != "the program is orders 1\n" {
+	quote := realTDX + "tdx_quote"
+	if out, _, err := runTDX(t, noTDX, "check", profile, quote); err != nil || out != "the program is orders 1\n" {
 		t.Errorf("%s, %v", out, err)
 	}
 	if _, err := run(t, "tdx", "check", profile, realTDX+"tdx_quote_td15ex"); err == nil || !strings.Contains(err.Error(), "the program is not orders 1: mrtd differs") {
 		t.Errorf("another program: got %v", err)
 	}
-	if _, err := run(t, "tdx", "learn", "orders 1", asHex, "--acpi", "on"); err == nil || !strings.Contains(err.Error(), "acpi is") {
+	if _, err := run(t, "tdx", "learn", "orders 1", quote, "--acpi", "on"); err == nil || !strings.Contains(err.Error(), "acpi is") {
 		t.Errorf("unknown ACPI policy: got %v", err)
 	}
-	out, err := run(t, "tdx", "inspect", asHex, "--json")
+	out, err := run(t, "tdx", "inspect", quote, "--json")
 	var i inspection
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &i)

@@ -1,7 +1,6 @@
 """The token and the certificate authorities of a client, which can change while it runs."""
 
 import base64
-import codecs
 import json
 import math
 import os
@@ -106,9 +105,13 @@ def _read_token(path: str) -> str:
     prefix = f"cannot use the token file {path}"
     if len(data) > _MAX_TOKEN_FILE_BYTES:
         raise ValueError(f"{prefix}: it exceeds {_MAX_TOKEN_FILE_BYTES} bytes")
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
+    try:
+        text = data.decode(json.detect_encoding(data))
+    except UnicodeDecodeError as e:
+        number = e.object.count(b"\n", 0, e.start) + 1
+        raise ValueError(f"{prefix}: line {number}: the text is not UTF-8; save it as UTF-8") from None
     tokens = []
-    for number, line in enumerate(re.split(r"\r\n?|\n", data.decode(encoding, errors="replace")), 1):
+    for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
         if token := _token_in(line):
             tokens.append(token)
         elif not _COMMENT_OR_BLANK.fullmatch(line):
