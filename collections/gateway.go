@@ -131,10 +131,7 @@ func (a *clientAdmin) RunItemBatch(ctx context.Context, w *Workers[JSON], b clie
 		}
 		return err
 	})
-	out.Done, out.Loss = res.Done, res.Loss
-	if res.More {
-		out.Ready = replica.MaxClaims
-	}
+	out.Done, out.Ready, out.Loss = res.Done, res.Ready, res.Loss
 	return out, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
@@ -85,7 +86,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
 	}
-	out.IDs = idsIfLarge(out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
+	out.IDs = idsIfLarge(c, out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
 	return response{value: out}, err
 }
 
@@ -103,24 +104,24 @@ func runItemBatch(ctx context.Context, c *call) (response, error) {
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))
 	}
-	out.IDs = idsIfLarge(out.Jobs, func(j logJob) (string, int) { return j.ID, len(j.Value) })
+	out.IDs = idsIfLarge(c, out.Jobs, func(j logJob) (string, int) { return j.ID, len(j.Value) })
 	return response{value: out}, err
 }
 
 // startBatch decodes the jobBatch of a request and executes its renewals. They come first, so that the claims do not take over a
 // job whose lease has just expired.
 func startBatch(ctx context.Context, c *call) (batch clientopt.JobBatch, extended []bool, err error) {
+	if err := checkBatchLengths(c.body.trimmed()); err != nil {
+		return batch, nil, err
+	}
 	var in jobBatch
 	if err := c.body.decodeObject(&in); err != nil {
 		return batch, nil, err
 	}
-	switch {
-	case in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen:
+	if in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen {
 		return batch, nil, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
-	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs || len(in.Extend) > maxBatchJobs:
-		return batch, nil, invalidf("", "a batch can claim, complete and extend at most %d jobs each", maxBatchJobs)
 	}
-	batch = clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
+	batch = clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease(), Reserve: c.reserveBatchMemory}
 	for _, done := range in.Done {
 		if len(done.Result) > maxBatchResult {
 			return batch, nil, invalidf("result", "a result in a batch has at most %d bytes; complete the job separately", maxBatchResult)
@@ -129,15 +130,44 @@ func startBatch(ctx context.Context, c *call) (batch clientopt.JobBatch, extende
 		batch.Done = append(batch.Done, clientopt.Completion{Token: token, Result: done.Result})
 	}
 	extended, err = extendJobs(ctx, c, in.Extend)
+	if err == nil && len(in.Take) > 0 && c.collection.largeValues.recent() { // No lease runs during this wait.
+		err = c.reserveReadMemory(ctx)
+	}
 	return batch, extended, err
 }
 
-// idsIfLarge returns the IDs of jobs whose values exceed largeBatch, and otherwise nil.
-func idsIfLarge[J any](jobs []J, describe func(J) (id string, size int)) []string {
+// checkBatchLengths counts the elements of a jobBatch before they are decoded, which can take 40 times the size of their text.
+func checkBatchLengths(body jsonvalue.Raw) error {
+	if !json.Valid(body) {
+		return nil // Decoding reports the error before it allocates.
+	}
+	total := 0 // A repeated field is rejected only after it was decoded.
+	for _, list := range body.Members() {
+		n := list.Len()
+		total += n
+		if n > maxBatchJobs || total > 3*maxBatchJobs {
+			return invalidf("", "a batch can claim, complete and extend at most %d jobs each", maxBatchJobs)
+		}
+	}
+	return nil
+}
+
+// reserveBatchMemory implements [clientopt.JobBatch.Reserve].
+func (c *call) reserveBatchMemory(ctx context.Context, size int) error {
+	if size < largeValue {
+		return nil
+	}
+	return c.reserveReadMemory(ctx)
+}
+
+// idsIfLarge returns the IDs of jobs whose values exceed largeBatch, and otherwise nil. It records their sizes for the reservations
+// of later calls.
+func idsIfLarge[J any](c *call, jobs []J, describe func(J) (id string, size int)) []string {
 	ids, total := make([]string, len(jobs)), 0
 	for i, j := range jobs {
 		id, size := describe(j)
 		ids[i], total = id, total+size
+		c.collection.largeValues.record(size)
 	}
 	if total <= largeBatch {
 		return nil

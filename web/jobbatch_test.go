@@ -1,11 +1,13 @@
 package web
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -162,6 +164,123 @@ func TestItemBatch(t *testing.T) {
 		}
 		if r := send(outsider, path, "[6]"); r.Trimmed != nil || len(r.Jobs) != 1 {
 			c.t.Errorf("the next batch has returned %+v", r)
+		}
+	})
+}
+
+// batchSources are the paths of a queue and of a worker group, with the paths that add a job to them.
+var batchSources = map[string]string{"queues/c": "queues/c", "logs/c/workers/w": "logs/c"}
+
+// sendBatch claims up to maxBatchJobs jobs with a sequence number.
+func (c *cluster) sendBatch(node int, source string, sequence uint64) (ids []string, ready int) {
+	c.t.Helper()
+	body := valueOf[[]byte](c.t)(json.Marshal(jobBatch{Worker: "w", Take: slices.Repeat([]uint64{sequence}, maxBatchJobs)}))
+	var r struct {
+		Jobs []struct {
+			ID      string
+			Attempt int
+		}
+		Ready int
+	}
+	if err := json.Unmarshal([]byte(c.want(node, 200, "", "POST "+source+"/jobs/batch?lease=1h", string(body)).body), &r); err != nil {
+		c.t.Fatal(err)
+	}
+	for _, j := range r.Jobs {
+		if j.Attempt != 1 {
+			c.t.Errorf("the job %s of %s has the attempt %d", j.ID, source, j.Attempt)
+		}
+		ids = append(ids, j.ID)
+	}
+	return ids, r.Ready
+}
+
+// jsonStringOfSize returns a JSON string with a number of characters.
+func jsonStringOfSize(size int) string { return `"` + strings.Repeat("x", size) + `"` }
+
+func TestBatchIsBoundedInBytes(t *testing.T) {
+	withCluster(t, []*kind{queueKind, logKind}, func(c *cluster) {
+		for source, target := range batchSources {
+			for range 10 {
+				c.want(0, 200, "", "POST "+target, jsonStringOfSize(900_000))
+			}
+			for i, want := range []int{4, 4, 2} {
+				time.Sleep(time.Second) // All members apply the pushes and the releases.
+				ids, ready := c.sendBatch([]int{outsider, 0, 1}[i], source, uint64(i+1))
+				if len(ids) != want || (ready > 0) != (i < 2) {
+					c.t.Fatalf("batch %d of %s has %d jobs and reports %d as ready, want %d jobs", i, source, len(ids), ready, want)
+				}
+				if repeated, _ := c.sendBatch(2, source, uint64(i+1)); !slices.Equal(repeated, ids) {
+					c.t.Fatalf("the repetition has returned %v instead of %v", repeated, ids)
+				}
+			}
+		}
+	})
+}
+
+// The trimmed items of a repeated batch leave room for claims that its first attempt has released.
+func TestRepeatedBatchOmitsReleasedItems(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const source = "logs/c/workers/w"
+		for range 3 {
+			c.want(0, 200, "", "POST logs/c", jsonStringOfSize(1_500_000))
+		}
+		time.Sleep(time.Second)
+		first, _ := c.sendBatch(0, source, 1)
+		c.want(0, 200, "", "POST logs/c/trim?before=2", "")
+		time.Sleep(time.Second)
+		if repeated, _ := c.sendBatch(1, source, 1); len(first) != 2 || !slices.Equal(repeated, first[1:]) {
+			c.t.Errorf("the batch has returned %v, and its repetition %v", first, repeated)
+		}
+	})
+}
+
+func TestBatchReservesMemory(t *testing.T) {
+	withCluster(t, []*kind{queueKind, logKind}, func(c *cluster) {
+		memory := &c.handlers[1].(*server).memory
+		for source, target := range batchSources {
+			c.want(0, 200, "", "POST "+target, jsonStringOfSize(largeValue))
+			time.Sleep(time.Second)
+			// The first batch learns the size of the job only after its claim, and the second expects a large job.
+			for i, effect := range []string{"unknown", "none"} {
+				taken := memory.charge(forResults, memory.limit/2)
+				body := fmt.Sprintf(`{"worker":"w","take":[%d]}`, i+1)
+				if r := c.do(1, "POST "+source+"/jobs/batch", body); !strings.Contains(r.body, `"effect":"`+effect+`"`) || !strings.Contains(r.body, "MiB of memory") {
+					c.t.Errorf("without memory, a batch of %s got %.300s", source, r.body)
+				}
+				taken.release()
+				c.want(1, 200, `"attempt":1`, "POST "+source+"/jobs/batch", `{"worker":"w","take":[1]}`)
+			}
+		}
+		if used := memory.usage(forResults); used != 0 {
+			c.t.Errorf("%d bytes are still reserved", used)
+		}
+	})
+}
+
+func TestOversizedBatchIsNotDecoded(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		// Decoding would report the unknown field.
+		for _, lists := range []string{`"done":[` + strings.Repeat("{},", 100_000) + "{}],", strings.Repeat(`"done":[{}],`, 1000)} {
+			c.want(400, "at most 64", "POST", "api/queues/q/jobs/batch", `{"unknown":1,`+lists+`"worker":"w"}`)
+		}
+	})
+}
+
+// A batch does not complete a job with a token of another collection, even if its key and its number match.
+func TestBatchRejectsForeignToken(t *testing.T) {
+	withCluster(t, []*kind{queueKind, logKind}, func(c *cluster) {
+		for source, target := range batchSources {
+			c.want(0, 200, "", "POST "+target, `"x"`)
+			own := c.want(0, 200, "", "POST "+source+"/take", "").id()
+			attempt, token, _ := strings.Cut(own, ".")
+			credential := valueOf[[]byte](c.t)(base64.RawURLEncoding.DecodeString(token))
+			credential[1]++ // Only this checksum depends on the collection.
+			foreign := attempt + "." + base64.RawURLEncoding.EncodeToString(credential)
+			for _, x := range []struct{ id, want string }{{foreign, "rejected"}, {own, "completed"}} {
+				c.want(0, 200, `"done":["`+x.want+`"]`, "POST "+source+"/jobs/batch", fmt.Sprintf(`{"worker":"w","done":[{"id":%q}]}`, x.id))
+			}
 		}
 	})
 }

@@ -22,8 +22,8 @@ type AcceptFunc func(token string, item *JobItem) error
 // BatchResult is the result of Workers.RunBatch, without the items.
 type BatchResult struct {
 	Done []clientopt.CompletionState
-	// More reports that a further batch will probably get items.
-	More bool
+	// Ready is the number of items that a further batch should claim. It is zero if that batch would probably get none.
+	Ready int
 	// Loss describes the items that the group has lost to retention, or is nil. A batch with a loss claims no items.
 	Loss error
 }
@@ -64,17 +64,54 @@ func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b c
 	if len(claims.Jobs) == 0 {
 		return out, err
 	}
-	items, err := w.fetchClaimed(ctx, claims.Jobs, slices.Repeat([]time.Duration{lease}, len(claims.Jobs)), res.Version, nil)
-	if err == nil && len(items) < len(claims.Jobs) {
-		err = errMemberBehind
+	if err := b.Reserve(ctx, exchange.MaxPageBytes); err != nil {
+		return out, jobqueue.ClaimedBefore(err)
 	}
+	items, err := w.fetchPage(ctx, claims.Jobs, lease, res)
 	if err != nil { // the claims must stay, because a repetition of the batch delivers them
-		return out, claimedBefore(err)
+		return out, jobqueue.ClaimedBefore(err)
 	}
-	complete := w.deliver(ctx, claims.Jobs, items, poll.Ahead.History, accept)
+	// The replicated state does not have the sizes of the items, so the claim cannot stop at the end of the page.
+	surplus := claims.Jobs[len(items):]
+	for _, c := range surplus {
+		w.log.claimer.ReleaseUntried(w.refOf(c), 0)
+	}
+	complete := w.deliver(ctx, claims.Jobs[:len(items)], items, poll.Ahead.History, accept)
 	// In an ordered group, the completion of each item usually frees another one.
-	out.More = complete && (claims.More || poll.Ahead.OrderBy != "")
+	if more := claims.More || len(surplus) > 0 || poll.Ahead.OrderBy != ""; more && complete {
+		meanSize := max(valueBytes(items)/len(items), 1)
+		out.Ready = min(max(exchange.MaxPageBytes/meanSize, 1), replica.MaxClaims)
+	}
 	return out, nil
+}
+
+// fetchPage returns the items of the first claims that fit into a page, and at least one. A repetition of the claim gets no item
+// whose claim an earlier attempt has released.
+func (w *workers) fetchPage(ctx context.Context, claims []replica.ItemClaim, lease time.Duration, res *exchange.WriteResult) ([]JobItem, error) {
+	items, err := w.fetchClaimed(ctx, claims, slices.Repeat([]time.Duration{lease}, len(claims)), res.Version, nil, exchange.MaxPageBytes)
+	if err != nil {
+		return nil, err
+	}
+	if len(items) < len(claims) && valueBytes(items) <= exchange.MaxPageBytes {
+		return nil, errMemberBehind
+	}
+	for len(items) > 1 && valueBytes(items) > exchange.MaxPageBytes {
+		items = items[:len(items)-1]
+	}
+	if !res.Replayed || !slices.ContainsFunc(items, func(j JobItem) bool { return j.Item.Decode == nil }) {
+		return items, nil
+	}
+	// Items have been trimmed, so this page may have room for more claims than the page of an earlier attempt.
+	for i := range items {
+		x := &exchange.ReadClaim{Claim: w.refOf(claims[i])}
+		if err := w.log.coll.Backend.Perform(ctx, x, exchange.CallRead); err != nil {
+			return nil, err
+		}
+		if x.State != replica.ClaimHeld {
+			items[i] = JobItem{}
+		}
+	}
+	return items, nil
 }
 
 // completeOp implements jobqueue.CompletionFunc. A worker group keeps no results.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -379,7 +380,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	for _, c := range claims.Jobs {
 		cl.Held.Add(w.refOf(c))
 	}
-	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, leases, version, early)
+	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, leases, version, early, math.MaxInt)
 	if err == nil && !fault.IsTransient(fetchErr) {
 		err = fetchErr
 	}

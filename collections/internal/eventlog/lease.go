@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/claiming"
@@ -14,7 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
@@ -152,12 +152,12 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	}
 	clientopt.SetMoreItems(ctx, claims.More)
 	ref = w.refOf(claims.Jobs[0])
-	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version, nil)
+	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version, nil, math.MaxInt)
 	if err != nil {
 		if cmd.Identity == nil { // no repetition will receive the job
 			l.claimer.ReleaseUntried(ref, 0)
 		}
-		return ref, nil, claimedBefore(err)
+		return ref, nil, jobqueue.ClaimedBefore(err)
 	}
 	op := replica.ExtendOp(ref, lease) // the caller of a repetition measures the lease from this call
 	if len(items) == 0 || items[0].Item.Decode == nil {
@@ -170,7 +170,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	}
 	switch res, err = l.execute(ctx, op); {
 	case err != nil:
-		return ref, nil, claimedBefore(err)
+		return ref, nil, jobqueue.ClaimedBefore(err)
 	case res.OK && op.Act == replica.Extend:
 		return ref, &items[0], nil
 	case cmd.Identity != nil:
@@ -178,9 +178,4 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	default:
 		return ref, nil, nil
 	}
-}
-
-// claimedBefore converts an error that occurred after a claim was applied.
-func claimedBefore(err error) error {
-	return fmt.Errorf("collections: %w: after claiming an item: %s", groups.ErrOutcomeUnknown, err)
 }

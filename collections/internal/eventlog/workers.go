@@ -119,6 +119,14 @@ type JobItem struct {
 	Identity string
 }
 
+// valueBytes returns the total size of the items' values.
+func valueBytes(items []JobItem) (size int) {
+	for i := range items {
+		size += len(items[i].Item.value)
+	}
+	return size
+}
+
 // fetchJobs executes x and returns its items, prepared for decoding.
 func (l *Log) fetchJobs(ctx context.Context, x *exchange.LogFetch, mode exchange.CallMode) ([]JobItem, error) {
 	if err := l.call(ctx, x, mode); err != nil || len(x.Items) == 0 {
@@ -180,9 +188,9 @@ func (f *earlyFetch) stop() {
 	f.running.Wait()
 }
 
-// fetchClaimed returns the items of the claims of a version. It returns fewer items with an error, or if the member is behind.
-// Meanwhile, it renews each claim for its duration in leases. early may be nil.
-func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, leases []time.Duration, version groups.Index, early *earlyFetch) (items []JobItem, err error) {
+// fetchClaimed returns the items of the claims of a version. It returns fewer items with an error, if the member is behind, or
+// if they exceed maxBytes. Meanwhile, it renews each claim for its duration in leases. early may be nil.
+func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, leases []time.Duration, version groups.Index, early *earlyFetch, maxBytes int) (items []JobItem, err error) {
 	stop := w.log.coll.RenewDuringDownload(ctx, slices.Min(leases), len(claims), func(_ context.Context, i int) (replica.Op, bool) {
 		return replica.ExtendOp(w.refOf(claims[i]), leases[i]), true
 	})
@@ -190,7 +198,7 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 	if early != nil && len(claims) > 0 {
 		items = early.wait(claims)
 	}
-	for len(items) < len(claims) {
+	for len(items) < len(claims) && valueBytes(items) <= maxBytes {
 		x := &exchange.LogFetch{Name: w.name, Version: version}
 		for _, c := range claims[len(items):] {
 			x.Offsets = append(x.Offsets, c.Offset)

@@ -2,10 +2,12 @@ package jobqueue
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
@@ -44,14 +46,31 @@ func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accep
 		claims[i] = c.claimCommand(ctx, min(b.Lease, engine.MaxLease), BatchSlot(b.Worker, i, sequence))
 	}
 	sent, err := c.SendBatch(ctx, b.Done, completeWithResult, claims)
+	if err != nil {
+		return sent.Done, 0, err
+	}
+	size := 0
+	for i := range sent.Claims {
+		size += len(sent.Claims[i].Value.Data)
+	}
+	if err := b.Reserve(ctx, size); err != nil {
+		return sent.Done, 0, ClaimedBefore(err)
+	}
 	ready = sent.ready
 	for i := range sent.Claims {
-		delivered := sent.Claims[i].OK && c.deliver(&sent.Claims[i], accept)
-		if !delivered { // TakeLease must wait, or deal with what has stopped the claim
+		r := &sent.Claims[i]
+		// The member omits the last claims if their jobs would not fit into the response.
+		omitted := !r.OK && r.Problem == replica.None && i > 0
+		if !omitted && !(r.OK && c.deliver(r, accept)) { // TakeLease must wait, or deal with what has stopped the claim
 			ready = 0
 		}
 	}
-	return sent.Done, ready, err
+	return sent.Done, ready, nil
+}
+
+// ClaimedBefore converts an error that occurred after a claim was applied.
+func ClaimedBefore(err error) error {
+	return fmt.Errorf("collections: %w: after a claim: %s", groups.ErrOutcomeUnknown, err)
 }
 
 // completeWithResult is the CompletionFunc of a queue. It rejects an invalid result.

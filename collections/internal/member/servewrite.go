@@ -52,8 +52,45 @@ func describeClaims(x *exchange.Write, m *member, first int) {
 	})
 }
 
+// limitClaims returns the commands without the operations of those claims whose jobs would not fit into a page. Such a command
+// keeps its identity, so the first attempt that commits decides for all repetitions which claims have a job.
+func limitClaims(m *member, commands []replica.Command) []replica.Command {
+	first := slices.IndexFunc(commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) })
+	if first < 0 || first == len(commands)-1 || m.Kind != engine.KindQueue {
+		return commands
+	}
+	var sizes []int
+	now := m.Now()
+	m.inspect(func(sm *stateMachine) { sizes = sm.data.Queue().NextSizes(now, claiming.MaxBatch) })
+	end := first + jobsPerPage(sizes)
+	if end >= len(commands) {
+		return commands
+	}
+	commands = slices.Clone(commands) // a local client may send them again
+	for i := end; i < len(commands); i++ {
+		if exchange.IsClaim(&commands[i]) {
+			commands[i].Do = nil
+		}
+	}
+	return commands
+}
+
+// jobsPerPage returns how many consecutive jobs fit into a page, up to claiming.MaxBatch. The result holds for every position in
+// sizes, because concurrent claims may get the first jobs.
+func jobsPerPage(sizes []int) int {
+	// A job counts as at most half a page, so that a single huge job does not make the batches before it small.
+	weight := func(i int) int { return min(sizes[i], exchange.MaxPageBytes/2) }
+	n, start, total := claiming.MaxBatch, 0, 0
+	for end := range sizes {
+		for total += weight(end); total > exchange.MaxPageBytes; start++ {
+			n, total = min(n, end-start), total-weight(start)
+		}
+	}
+	return n
+}
+
 func serveMany(ctx context.Context, x *exchange.Write, m *member) error {
-	batch, err := m.propose(ctx, &proposal{kind: clientBatch, batch: x.Commands})
+	batch, err := m.propose(ctx, &proposal{kind: clientBatch, batch: limitClaims(m, x.Commands)})
 	for i, res := range batch.Values {
 		if cmd := &x.Commands[i]; len(cmd.Do) > 0 && !exchange.IsClaim(cmd) {
 			m.instance.RecordWrite(res, nil)

@@ -56,6 +56,25 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int, skip func(key s
 	return min(n, limit), next
 }
 
+// NextSizes returns the sizes in bytes of the jobs that the next claims may get: up to limit ready jobs in the order of their
+// claims, followed by up to limit jobs whose delay or lease has expired.
+func (q *Queue) NextSizes(now int64, limit int) (sizes []int) {
+	for row := range q.ready().claimOrder() {
+		if len(sizes) == limit {
+			break
+		}
+		sizes = append(sizes, len(row))
+	}
+	limit += len(sizes)
+	for p := range q.overdue(now) {
+		if len(sizes) == limit {
+			break
+		}
+		sizes = append(sizes, len(p.key)+len(p.Data))
+	}
+	return sizes
+}
+
 // Blocking returns the number of ready rows that Claim would select before the first row that the given types can
 // decode.
 func (r *Replica) Blocking(digest uint64) (n int) {

@@ -17,6 +17,9 @@ type JobBatch struct {
 	Take  []uint64
 	Lease time.Duration
 	Done  []Completion
+	// Reserve is called after the claims, before about size bytes of values are read or converted. It may wait for memory. If it
+	// fails, the jobs stay claimed for a repetition of the batch.
+	Reserve func(ctx context.Context, size int) error
 }
 
 // Completion is a job to complete, with its optional result.
@@ -40,7 +43,7 @@ type JobBatchResult[J any] struct {
 	Jobs []J
 	Done []CompletionState
 	// Ready is the number of jobs that a further batch can claim, up to a limit. It is zero if this batch had no claims. A worker
-	// group does not count its items, and reports the limit of a claim if it probably has more.
+	// group does not count its items, and reports how many of the latest items fit into a batch if it probably has more.
 	Ready int
 	// Loss is a collections.TrimmedError if a worker group has lost items, and nil otherwise.
 	Loss error
