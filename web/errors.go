@@ -28,6 +28,8 @@ type problem struct {
 	Field   string `json:"field,omitempty"` // the parameter, header or field of the body that caused the error
 	// Superseded is set if the job was replaced or removed, and the queue waits until its worker has settled it.
 	Superseded bool `json:"superseded,omitempty"`
+	// Place is the value for placeParam with which a waiter for a lock continues. It is a string because it exceeds 2^53.
+	Place string `json:"place,omitempty"`
 	// Pin is set if the write can be deduplicated only by one server process; see serverHeader.
 	Pin bool `json:"pin,omitempty"`
 	// Key is the key of the condition that has failed a transaction.

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -278,6 +279,9 @@ func (ic *idempotencyCache) removeLocked(req *idempotentRequest) {
 	ic.forgetLocked(req)
 }
 
+// varyingParams names the parameters that may differ between the attempts of a request.
+var varyingParams = []string{waitParam.name, timeoutParam.name, existingParam.name, keepPlaceParam.name, placeParam.name}
+
 // digestOf hashes the parts of a request that must be identical in a retry. It does not depend on the server's prefix or
 // on how the URL is encoded.
 func digestOf(c *call) [sha256.Size]byte {
@@ -292,8 +296,7 @@ func digestOf(c *call) [sha256.Size]byte {
 		}
 	}
 	for _, p := range c.route.params {
-		mayDiffer := p.name == waitParam.name || p.name == timeoutParam.name || p.name == existingParam.name
-		if v, ok := c.params[p.name]; ok && !mayDiffer {
+		if v, ok := c.params[p.name]; ok && !slices.Contains(varyingParams, p.name) {
 			add(p.name)
 			add(fmt.Sprint(v))
 		}

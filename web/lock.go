@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // holder describes the current holder of a lock.
@@ -41,8 +42,13 @@ type holders struct {
 
 const lockGrace = jsoncollection.LeaseMargin
 
+var (
+	keepPlaceParam = param{"keep_place", boolParam, "Announces a further request if the wait ends. The response 409 then has the place among the waiters."}
+	placeParam     = param{"place", uint64Param, "Continues a wait at the place from the previous response."}
+)
+
 func lockRoutes() []*route {
-	read, acquiring := []param{strongParam, timeoutParam}, []param{leaseParam, waitParam, timeoutParam}
+	read, acquiring := []param{strongParam, timeoutParam}, []param{leaseParam, waitParam, keepPlaceParam, placeParam, timeoutParam}
 	all := []*route{
 		lockKind.listRoute(),
 		{method: "GET", path: "api/locks/{name}", summary: "Show the holder of a lock", serve: showLock, response: holder{}, params: read},
@@ -134,24 +140,34 @@ func acquire(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	token, ok, err := l.AcquireLease(ctx, c.params.lease()+lockGrace, c.params.wait())
-	switch {
-	case err != nil:
+	place := clientopt.Place{Turn: queryParam(c.params, placeParam.name, uint64(0)), Keep: queryParam(c.params, keepPlaceParam.name, false)}
+	token, ok, err := l.AcquireLease(clientopt.WithPlace(ctx, &place), c.params.lease()+lockGrace, c.params.wait())
+	if err != nil {
 		return response{}, grantError(err)
-	case !ok:
-		what := c.collection.key.kind + " " + strconv.Quote(c.collection.key.name)
-		if key, keyed := c.pathParams[keyParam]; keyed {
-			what = fmt.Sprintf("key %.80q of the %s", key, what)
+	}
+	if !ok {
+		p := c.heldError(ctx, l)
+		if place.Keep && place.Turn != 0 {
+			p.Place = strconv.FormatUint(place.Turn, 10)
 		}
-		if by, _, _ := l.Holder(collections.WithStaleReads(ctx)); by != "" {
-			return response{}, errorf(functions.Aborted, "the %s is held by %s", what, by)
-		}
-		return response{}, errorf(functions.Aborted, "the %s is held, or another caller is waiting for it", what)
+		return response{}, p
 	}
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return l.ReleaseLease(ctx, token) }); err != nil {
 		return response{}, err
 	}
 	return c.heldResponse(token), nil
+}
+
+// heldError returns the error for a lock that was not granted in time.
+func (c *call) heldError(ctx context.Context, l locker) *problem {
+	what := c.collection.key.kind + " " + strconv.Quote(c.collection.key.name)
+	if key, keyed := c.pathParams[keyParam]; keyed {
+		what = fmt.Sprintf("key %.80q of the %s", key, what)
+	}
+	if by, _, _ := l.Holder(collections.WithStaleReads(ctx)); by != "" {
+		return errorf(functions.Aborted, "the %s is held by %s", what, by)
+	}
+	return errorf(functions.Aborted, "the %s is held, or another caller is waiting for it", what)
 }
 
 func (c *call) heldResponse(token collections.LeaseToken) response {

@@ -563,7 +563,8 @@ declare class Wait {
     /**
      * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
      * @param {number} longest
-     * @param {boolean} [skipLine] the last poll may have been granted, and the waiters in the line may need that grant
+     * @param {boolean} [skipLine] the last poll has kept a place among the waiters of a lock, or it may have been granted,
+     *   and the waiters in the line may need that grant
      * @returns {Promise<{lane: Lane, wait: number}>}
      */
     nextPoll(longest: number, skipLine?: boolean): Promise<{

@@ -41,8 +41,8 @@ type lock struct {
 	// leaseMu guards the following fields.
 	leaseMu sync.Mutex
 	leases  map[*heldLease]struct{}
-	// activeTurns holds the Acquire and TryAcquire calls in progress.
-	activeTurns map[engine.QueuedTurn]bool
+	// activeTurns counts the users of each turn: the calls in progress, and keepTurn.
+	activeTurns map[engine.QueuedTurn]int
 	backlogs    map[replica.Text]*backlog
 }
 
@@ -66,7 +66,7 @@ func (l *lock) RaiseToken(seen uint64) { l.Local.ObserveToken(seen) }
 func New(c *engine.Collection, ttl time.Duration, holding RowFunc) Handle {
 	l := &lock{
 		Collection: c, self: c.Local.NodeName(), ttl: ttl, holding: holding, clock: monotime.New(0),
-		leases: make(map[*heldLease]struct{}), activeTurns: make(map[engine.QueuedTurn]bool), backlogs: make(map[replica.Text]*backlog),
+		leases: make(map[*heldLease]struct{}), activeTurns: make(map[engine.QueuedTurn]int), backlogs: make(map[replica.Text]*backlog),
 	}
 	acquireCtx, stop := context.WithCancelCause(context.Background())
 	l.acquireCtx, l.stopAcquire = acquireCtx, func() { stop(groups.ErrClosed) }
@@ -109,8 +109,8 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		}
 	}
 	call := engine.QueuedTurn{Turn: l.NewTurn(), Key: key}
-	l.trackCall(call, true)
-	defer l.trackCall(call, false)
+	l.trackCall(call, 1)
+	defer l.trackCall(call, -1)
 
 	queued := false       // whether the wait queue may contain the call
 	responseLost := false // whether the key may have been granted to the call without its knowledge
@@ -221,22 +221,25 @@ func withContextCause(ctx context.Context, err error) error {
 	return err
 }
 
-// trackCall records that a call has started or, if active is false, returned.
-func (l *lock) trackCall(call engine.QueuedTurn, active bool) {
+// trackCall records that a call has started if delta is 1, or returned if it is -1.
+func (l *lock) trackCall(call engine.QueuedTurn, delta int) {
+	l.countTurn(call, delta)
+	l.Local.WaitingCalls.Add(delta)
+}
+
+// countTurn changes the number of users of a turn.
+func (l *lock) countTurn(call engine.QueuedTurn, delta int) {
 	l.leaseMu.Lock()
 	defer l.leaseMu.Unlock()
-	if active {
-		l.activeTurns[call] = true
-		l.Local.WaitingCalls.Add(1)
-	} else {
+	l.activeTurns[call] += delta
+	if l.activeTurns[call] == 0 {
 		delete(l.activeTurns, call)
-		l.Local.WaitingCalls.Add(-1)
 	}
 }
 
 // abandonAll removes all callers of the handle from the wait queues of the calls' keys, and releases each key that was
 // granted to one of the calls. The turn must be checked because another handle can have the same handle number.
-func (l *lock) abandonAll(ctx context.Context, calls map[engine.QueuedTurn]bool) {
+func (l *lock) abandonAll(ctx context.Context, calls map[engine.QueuedTurn]int) {
 	keys := make(map[replica.Text]bool)
 	for call := range calls {
 		keys[call.Key] = true
@@ -247,7 +250,7 @@ func (l *lock) abandonAll(ctx context.Context, calls map[engine.QueuedTurn]bool)
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
 			res, _, err := l.Apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.Turns.Handle), key))
-			if err == nil && res.Token != 0 && calls[engine.QueuedTurn{Turn: res.Turn, Key: key}] {
+			if err == nil && res.Token != 0 && calls[engine.QueuedTurn{Turn: res.Turn, Key: key}] > 0 {
 				_ = l.releaseToken(ctx, key, res.Token)
 			}
 		})
@@ -332,7 +335,7 @@ func (l *lock) shutdown(ctx context.Context, release bool) {
 	}
 	l.leaseMu.Unlock()
 	for _, call := range l.Turns.Pending() {
-		waiting[call] = true
+		waiting[call]++
 	}
 	l.abandonAll(ctx, waiting)
 	for _, f := range releases {

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // detachedHolding is the row of a lock whose lease is detached. It is a later version of the type holding, so nodes of
@@ -169,20 +170,33 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 	cmd := replica.NewCommand(l.detachedType().Digest(), grant)
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	w := waiter{lock: l, key: key}
-	if wait > 0 {
+	w, place := waiter{lock: l, key: key}, clientopt.PlaceOf(ctx)
+	keep := place.Keep && wait > 0
+	if wait > 0 && !keep { // the end of a poll is no deadline of its caller
 		w.admit(waiting)
 		defer w.leaveBacklog(context.Canceled)
 		if w.rejected && l.acquireCtx.Err() != nil { // Close has ended the wait, and could cut off the response to a grant
 			return "", fault.NotApplied(groups.ErrClosed)
 		}
 	}
-	cmd.Turn, cmd.Identity = l.NewTurn(), identity
+	turn, resumed := l.resumeTurn(place.Turn)
+	cmd.Turn, cmd.Identity = turn, identity
+	if resumed && place.Turn != turn {
+		w.replaces = place.Turn
+	}
 
 	res, err := l.awaitGrant(ctx, waiting, &w, &cmd)
 	if err != nil || res.Token == 0 {
-		if wait > 0 && !w.left || errors.Is(err, groups.ErrOutcomeUnknown) {
-			l.AbandonTurn(engine.QueuedTurn{Turn: cmd.Turn, Key: key, KeepGrant: identity != nil})
+		call := engine.QueuedTurn{Turn: turn, Key: key, KeepGrant: true}
+		switch mayBeQueued := wait > 0 && !w.left || errors.Is(err, groups.ErrOutcomeUnknown); {
+		case keep && err == nil:
+			place.Turn = turn
+			l.keepTurn(call)
+		case mayBeQueued && resumed: // a grant to the turn may belong to another poll
+			l.abandonUnusedTurn(call)
+		case mayBeQueued:
+			call.KeepGrant = identity != nil
+			l.AbandonTurn(call)
 		}
 		return "", err
 	}
@@ -199,8 +213,8 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 // awaitGrant repeats a command with a Grant whenever it is its turn, until it succeeds or waiting is done.
 func (l *lock) awaitGrant(ctx, waiting context.Context, w *waiter, cmd *replica.Command) (*exchange.Reply, error) {
 	call := engine.QueuedTurn{Turn: cmd.Turn, Key: cmd.Do[0].Key, KeepGrant: true}
-	l.trackCall(call, true)
-	defer l.trackCall(call, false)
+	l.trackCall(call, 1)
+	defer l.trackCall(call, -1)
 	for {
 		res, err := w.attempt(ctx, cmd)
 		switch {

@@ -32,6 +32,8 @@ type waiter struct {
 	timeout time.Duration
 	// latency is the duration of the latest attempt that had a response.
 	latency time.Duration
+	// replaces is the turn that the caller's previous poll has left at another handle, or zero. The first response removes it.
+	replaces uint64
 
 	busy     bool // the key has been free or has changed its holder during the call
 	last     bool // the next attempt also leaves the wait queue
@@ -58,6 +60,10 @@ func (w *waiter) attempt(ctx context.Context, cmd *replica.Command) (res *exchan
 	w.last = false
 	if err != nil {
 		return res, err
+	}
+	if w.replaces != 0 {
+		w.lock.AbandonTurn(engine.QueuedTurn{Turn: w.replaces, Key: w.key, KeepGrant: true})
+		w.replaces = 0
 	}
 	w.latency = max(time.Since(start), minLatency)
 	if res.Token != 0 {

@@ -210,14 +210,28 @@ export class Transport {
     let polledAt = performance.now();
     const turns = this.waitFor(path, query.key, until, signal);
     let unanswered = false; // the latest poll may have been granted
+    const isLock = path.startsWith("locks/") || path.startsWith("keyedlocks/");
+    let keepsPlace = false; // the latest poll has announced the next one
+    /** @type {string | undefined} */
+    let place; // among the waiters of a lock
     try {
       // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
       for (let found = this.cluster.reached.has(poll(0)); ;) {
         try {
-          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0, unanswered);
+          const longest = found ? maxWait * this.cluster.pollStretch() : 0;
+          const { lane, wait } = await turns.nextPoll(longest, unanswered || keepsPlace);
+          keepsPlace = isLock && longest > 0 && wait >= longest;
+          const optional = { keep_place: keepsPlace, place };
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           [unanswered, polledAt] = [true, performance.now()];
-          const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
+          const grant = await this.ask({
+            ...poll(wait),
+            optional,
+            lane,
+            timeout: wait + this.timeout,
+            extensible: true,
+            signal,
+          });
           if (existence) existence.confirmed = true;
           if (grant?.waited_ms) {
             const waited = Math.min(grant.waited_ms, pollAge());
@@ -232,6 +246,7 @@ export class Transport {
           found ||= hasCode(e, "aborted");
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
+          if (e instanceof MosaikError) place = e._body.place ?? place;
           if (existence?.noteRejection(e)) continue;
           const isBusyOrBehind = hasCode(e, "aborted") || (e instanceof MosaikError && e.status === 410);
           if (existence && isBusyOrBehind) existence.confirmed = true;

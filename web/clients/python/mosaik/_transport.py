@@ -165,7 +165,9 @@ class Transport:
         found = self.cluster.reached.has([path])
         affinity = Affinity()  # Only the server of an abandoned poll knows about a claim that is not committed yet.
 
-        def poll(lane: Lane, wait: float, timeout: float, stop: Flag | None) -> Request:
+        is_lock, place = path.startswith(("locks/", "keyedlocks/")), None  # The place is among a lock's waiters.
+
+        def poll(lane: Lane, wait: float, timeout: float, stop: Flag | None, **optional: object) -> Request:
             limits = parameters(wait=wait, timeout=10)
             return Request(
                 "POST",
@@ -173,6 +175,7 @@ class Transport:
                 {**query, **limits, **(existence.query() if existence else {})},
                 body,
                 headers=headers or {},
+                optional=parameters(**optional),
                 timeout=wait + timeout,
                 extensible=timeout > 0,
                 wait=wait or 0.001,
@@ -205,15 +208,19 @@ class Transport:
 
         polled_at = time.monotonic()
         unanswered = False  # the latest poll may have been granted
+        keeps_place = False  # the latest poll has announced the next one
         try:
             with self.wait_for(path, query.get("key"), until, stop) as turns:
                 while True:
                     try:
                         longest = MAX_WAIT * self.cluster.poll_stretch() if found else 0
-                        lane, wait = await turns.next_poll(longest, skip_line=unanswered)
+                        lane, wait = await turns.next_poll(longest, skip_line=unanswered or keeps_place)
+                        keeps_place = is_lock and 0 < longest <= wait
                         poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
                         polled_at = poll_age.monotonic
-                        grant = await self.ask(poll(lane, wait, self.timeout, stop))
+                        grant = await self.ask(
+                            poll(lane, wait, self.timeout, stop, keep_place=keeps_place, place=place)
+                        )
                         if existence:
                             existence.confirmed = True
                         if grant and (waited := grant.get("waited_ms")):
@@ -224,6 +231,7 @@ class Transport:
                         found, unanswered = True, False
                     except Error as e:
                         found, unanswered = found or e.code == "aborted", e.code != "aborted" and key.uncertain
+                        place = e._body.get("place", place)
                         if existence and existence.note_rejection(e):
                             continue
                         if existence and (e.code == "aborted" or e.status == 410):  # Another reader, or a loss.

@@ -44,6 +44,7 @@ class Wait:
         """Wait for the next turn, and return the lane of its request and the seconds that it may wait at the server.
 
         A caller whose last poll may have been granted skips the line, because the waiters there may need that grant.
+        So does a caller that has kept its place among the waiters of a lock.
         """
         limits, runtime = self._limits, self._runtime
         self._release(self._poll)
