@@ -41,6 +41,7 @@ const (
 var modelCollections = []string{
 	"map data", "keyedlock keys", "lock contend", "lock abandon", "lock flood", "log appends", "log cursor", "log outage",
 	"log workers", "queue claim", "queue pool", "queue flood0", "queue flood1", "queue idle", "queue busy",
+	"queue polls", "log invalid", "log large", "queue large", "log forks",
 }
 
 // modelStep is one activity of a script. The functions with the names of the kinds document the fields.
@@ -61,6 +62,8 @@ type modelPlan struct {
 	FloodSize int         `json:"floodSize"`
 	Steps     []modelStep `json:"steps"`
 	Outage    []modelStep `json:"outage"`
+	Proxy     string      `json:"proxy"`  // the URL of the modelProxy
+	Gevent    string      `json:"gevent"` // a Python interpreter that has gevent
 
 	fault    syscall.Signal // is sent to all nodes but the survivor
 	survivor int
@@ -116,7 +119,17 @@ func newModelPlan(c client, seed uint64) modelPlan {
 		p.Flood = append(p.Flood, flood)
 		return p
 	}
-	p.Steps = append(p.Steps, step("order", 0)) // The order of waiters is unspecified during a flood.
+	// During a flood, the order of waiters is unspecified, and most waits have no poll.
+	p.Steps = append(p.Steps, step("order", 0), step("long_waits", 0), step("bad_items", 2))
+	// These steps need more CPU time, so they take turns.
+	switch {
+	case seed%5 == 1:
+		p.Steps = append(p.Steps, step("large_items", 0, "queue"))
+	case seed%5 == 4:
+		p.Steps = append(p.Steps, step("large_items", 0, "log"))
+	case seed%5 == 3 && c == python:
+		p.Steps = append(p.Steps, step("fork", 0, []string{"gevent", "threads"}[seed/5%2]))
+	}
 	if seed%5 != 2 && len(p.Outage) == 0 {
 		return p
 	}
@@ -175,6 +188,10 @@ func TestModel(t *testing.T) {
 		for _, file := range append(files, filepath.Join(*modelClients, "mosaik"+c.extension)) {
 			check(t, copyFile(file, dir))
 		}
+		var gevent string
+		if c == python {
+			gevent = pythonWith(t, "gevent==26.9.0")
+		}
 		var started atomic.Uint64
 		for i := range *modelClusters {
 			t.Run(fmt.Sprint("cluster", i), func(t *testing.T) {
@@ -185,6 +202,7 @@ func TestModel(t *testing.T) {
 						s = newModelStore(t)
 					}
 					plan := newModelPlan(c, *modelFirst+n-1)
+					plan.Gevent = gevent
 					if !t.Run(plan.name(), func(t *testing.T) { runModel(t, s, c, dir, plan) }) {
 						for _, node := range s.nodes { // A leaked lease would fail the later seeds.
 							node.Kill()
@@ -237,6 +255,7 @@ func runModel(t *testing.T, s *store, c client, dir string, plan modelPlan) {
 	if len(plan.Flood) > 0 && plan.Flood[0].Kind == "flood_keys" {
 		holdModelKeys(t, s, plan.Seed)
 	}
+	plan.Proxy = startModelProxy(t, s)
 	text, err := json.Marshal(plan)
 	check(t, err)
 	limit := fmt.Sprintf(`ulimit -n %d && exec "$@"`, modelDescriptors)

@@ -1,4 +1,5 @@
 // The steps of the model that run while the servers respond.
+import { hasCode } from "./mosaik.mjs";
 import {
   Actor,
   Consumer,
@@ -14,6 +15,7 @@ import {
   plan,
   poolOf,
   promptly,
+  proxied,
   released,
   sleep,
   until,
@@ -21,6 +23,9 @@ import {
   within,
   workersOf,
 } from "./model_support.mjs";
+
+const longWait = 1500; // exceeds the first poll of a wait through the proxy
+const [largeItems, largeSize] = [12, 900_000]; // so that the items that follow a pool's first takes exceed one batch
 
 // These probes are repeated at the end of the seed, because an abandoned request can obtain a grant late.
 export const probes = new Map();
@@ -32,12 +37,13 @@ export class Lock {
 
   constructor(variant, name, key) {
     this.what = `the lock ${key}`;
-    this.hold = (...rest) => (variant === "keyed" ? net.keyedLock("keys", key, ...rest) : net.lock(name, ...rest));
+    this.hold = (block, options, client = net) =>
+      variant === "keyed" ? client.keyedLock("keys", key, block, options) : client.lock(name, block, options);
     this.isFree = () => entered(this.hold(() => {}, { wait: 0, lease: hour }));
     probes.set(this.what, this.isFree);
   }
 
-  use(work, options) {
+  use(work, options, client) {
     const block = async ({ token, signal }) => {
       check(!this.#held, "rule 1", `${this.what} has two holders`);
       check(token > this.#token, "rule 1", `${this.what} has the token ${token} after ${this.#token}`);
@@ -49,7 +55,7 @@ export class Lock {
       }
       check(!signal.aborted, "rule 1", `the holder of ${this.what} has lost it`);
     };
-    return this.hold(block, { lease: hour, ...options });
+    return this.hold(block, { lease: hour, ...options }, client);
   }
 
   /** Acquire the lock, and return a function that makes the holder write and release it. */
@@ -156,13 +162,13 @@ export const steps = {
     }
   },
 
-  /** Check that a few waiters get a lock in the order of their arrival. */
+  /** Check that a few waiters get a lock in the order of their arrival. The first needs a second poll. */
   async order({ key }) {
     const [lock, served, waiters] = [new Lock("keyed", "", key), [], []];
     const release = await lock.occupy();
     for (const number of [0, 1, 2]) {
-      waiters.push(lock.use(() => served.push(number)));
-      await driver.sleep(500);
+      waiters.push(lock.use(() => served.push(number), {}, number ? net : proxied));
+      await driver.sleep(longWait / 3);
     }
     await release();
     await promptly(`the waiters of ${lock.what}`, Promise.all(waiters));
@@ -263,5 +269,57 @@ export const steps = {
     await within(callTime * keys.length, "rule 2", "the second pool of a worker group", everything);
     await second.shutDown("the pool of a worker group");
     check(!(await group.info()).lag, "exactly once", "a finished item was not completed");
+  },
+
+  /** Let a pool wait for a job, and a caller for its result, for longer than a poll. */
+  async long_waits({ key }) {
+    const queue = proxied.queue("polls");
+    await net.queue("polls").push(0, { key, delay: longWait });
+    const pool = new Consumer(workersOf(queue, { workers: 2 }), () => ledger.write());
+    const result = await within(longWait + callTime, "rule 2", "a long wait for a result", queue.result(key));
+    await pool.shutDown("a pool after a long wait");
+    const isOnce = ledger.acknowledged.has(result) && pool.record.started === 1;
+    check(isOnce, "exactly once", `a job has run ${pool.record.started} times, with the result ${result}`);
+  },
+
+  /** Append an invalid item among valid ones, once for each delay. The proxy loses the response to its request. */
+  async bad_items({ delays }) {
+    const [log, expected, items] = [proxied.log("invalid"), [], []];
+    let invalid = [];
+    for (let i = 0; i < 120; i++) invalid = [invalid]; // The servers accept fewer levels.
+    const append = async (value) => expected.push(`${value} at ${(await log.append(value)).first}`);
+    const appendInvalid = (value) =>
+      log.append([value, invalid]).then(
+        () => check(false, "exactly once", "an invalid item was accepted"),
+        (e) => check(hasCode(e, "invalid_argument"), "rule 2", `an invalid item has failed with ${e}`),
+      );
+    const start = (await log.info()).next;
+    for (const [i, delay] of delays.entries()) {
+      const writers = Array.from({ length: 8 }, (_, n) => (n === 4 ? appendInvalid : append)(`${i}/${n}`));
+      await promptly("the appends beside an invalid one", Promise.all(writers));
+      await sleep(delay);
+    }
+    for await (const { value, offset } of net.log("invalid").read({ start })) items.push(`${value} at ${offset}`);
+    const isExact = items.sort().join() === expected.sort().join();
+    check(isExact, "exactly once", `the log has ${items}, but the appends have returned ${expected}`);
+  },
+
+  /** Let a pool work through a backlog of large jobs in a queue or a log. The proxy checks the size of its batches. */
+  async large_items({ variant }) {
+    const [log, text, runs] = [net.log("large"), "x".repeat(largeSize), []];
+    function handle({ value, attempt }) {
+      check(value.text === text, "exactly once", `the large item ${value.n} has changed`);
+      check(attempt === 1 && !runs.includes(value.n), "exactly once", `the large item ${value.n} runs again`);
+      runs.push(value.n);
+    }
+    if (variant === "log") await log.workers("pool").seek("next");
+    for (let n = 0; n < largeItems; n++)
+      await (variant === "log" ? log.append({ n, text }) : net.queue("large").push({ n, text }));
+    const source = variant === "log" ? proxied.log("large").workers("pool") : proxied.queue("large");
+    const pool = new Consumer(workersOf(source, { workers: largeItems }), handle);
+    const everything = until(() => runs.length === largeItems);
+    await within(callTime * largeItems, "rule 2", "a pool with large jobs", everything);
+    await pool.shutDown("a pool with large jobs");
+    if (variant === "log") await log.trim("next");
   },
 };

@@ -11,6 +11,7 @@ from model_support import (
     BLOCKING,
     CALL_TIME,
     HOUR,
+    PLAN,
     SEED,
     Actor,
     Consumer,
@@ -26,12 +27,16 @@ from model_support import (
     pause,
     pause_until,
     promptly,
+    proxied,
     released,
     until,
     within,
 )
 
 _LANES = 6  # the number of keys in an ordered worker group
+_LONG_WAIT = 1.5  # exceeds the first poll of a wait through the proxy
+_LARGE_ITEMS, _LARGE_SIZE = 12, 900_000  # so that the items that follow a pool's first takes exceed one batch
+_FORK_ITEMS = 80
 
 # These probes are repeated at the end of the seed, because an abandoned request can obtain a grant late.
 probes: dict[str, Callable[[], Awaitable[bool]]] = {}
@@ -54,7 +59,7 @@ class Lock:
     async def is_free(self) -> bool:
         return await can_enter(self._open(observer, 0))
 
-    async def use(self, work: Callable[[], Awaitable[object]], wait: float | None = None) -> None:
+    async def use(self, work: Callable[[], Awaitable[object]], wait: float | None = None, client: Any = net) -> None:
         async def block(held: Any) -> None:
             token = held.token
             check(not self.held, "rule 1", f"{self.what} has two holders")
@@ -67,7 +72,7 @@ class Lock:
                 self.held = False
             check(held.token == token and not held.lost.is_set(), "rule 1", f"the grant of {self.what} has changed")
 
-        await hold(self._shared if self._variant == "shared" else self._open(net, wait), block)
+        await hold(self._shared if self._variant == "shared" else self._open(client, wait), block)
 
     async def occupy(self) -> Callable[[], Awaitable[None]]:
         """Acquire the lock, and return a function that makes the holder write and release it."""
@@ -186,7 +191,7 @@ async def abandon(step: Step) -> None:
 
 
 async def order(step: Step) -> None:
-    """Check that a few waiters get a lock in the order of their arrival."""
+    """Check that a few waiters get a lock in the order of their arrival. The first needs a second poll."""
     lock, served = Lock("keyed", "", step.key), list[int]()
 
     async def work(number: int) -> None:
@@ -194,8 +199,9 @@ async def order(step: Step) -> None:
 
     release, waiters = await lock.occupy(), []
     for number in range(3):
-        waiters.append(Actor(functools.partial(lock.use, functools.partial(work, number))).future)
-        await driver.sleep(0.5)
+        use = functools.partial(lock.use, functools.partial(work, number), client=net if number else proxied)
+        waiters.append(Actor(use).future)
+        await driver.sleep(_LONG_WAIT / 3)
     await release()
     await promptly(f"the waiters of {lock.what}", asyncio.gather(*waiters))
     check(served == sorted(served), "rule 2", f"the waiters were served in the order {served}")
@@ -317,3 +323,73 @@ async def workers(step: Step) -> None:
     await within(CALL_TIME * len(keys), "rule 2", "the second pool of a worker group", everything)
     await second.shut_down("the pool of a worker group", actor)
     check(not (await group.info())["lag"], "exactly once", "a finished item was not completed")
+
+
+async def long_waits(step: Step) -> None:
+    """Let a pool wait for a job, and a caller for its result, for longer than a poll."""
+    queue, consumer = proxied.queue("polls"), Consumer(lambda _: ledger.write())
+    await observer.queue("polls").push(0, step.key, delay=_LONG_WAIT)
+    actor, waiter = Actor(lambda: consumer.work_on(queue, workers=2)), Actor(lambda: call(queue.result(step.key)))
+    result = await within(_LONG_WAIT + CALL_TIME, "rule 2", "a long wait for a result", waiter.future)
+    await consumer.shut_down("a pool after a long wait", actor)
+    is_once = result in ledger.acknowledged and len(consumer.started) == 1
+    check(is_once, "exactly once", f"a job has run {len(consumer.started)} times, with the result {result}")
+
+
+async def bad_items(step: Step) -> None:
+    """Append an invalid item among valid ones, once for each delay. The proxy loses the response to its request."""
+    log, offsets, invalid = proxied.log("invalid"), {}, list[object]()
+    for _ in range(120):  # The servers accept fewer levels.
+        invalid = [invalid]
+
+    async def append(value: str) -> None:
+        offsets[value] = (await call(log.append(value))).first
+
+    async def append_invalid(value: str) -> None:
+        try:
+            await call(log.append([value, invalid]))
+        except mosaik.Error as e:
+            return check(e.code == "invalid_argument", "rule 2", f"an invalid item has failed with {e!r}")
+        return check(False, "exactly once", "an invalid item was accepted")
+
+    start = (await observer.log("invalid").info())["next"]
+    for i, delay in enumerate(step.delays):
+        writers = [Actor(functools.partial(append_invalid if n == 4 else append, f"{i}/{n}")) for n in range(8)]
+        await promptly("the appends beside an invalid one", asyncio.gather(*(writer.future for writer in writers)))
+        await asyncio.sleep(delay)
+    items = [(item.value, item.offset) async for item in observer.log("invalid").read(start)]
+    is_exact = len(items) == len(offsets) and set(items) == offsets.items()
+    check(is_exact, "exactly once", f"the log has {items}, but the appends have returned {offsets}")
+
+
+async def large_items(step: Step) -> None:
+    """Let a pool work through a backlog of large jobs in a queue or a log. The proxy checks the size of its batches."""
+    log, text, runs = observer.log("large"), "x" * _LARGE_SIZE, list[tuple[int, int]]()
+
+    async def handle(job: Any) -> None:
+        check(job.value["text"] == text, "exactly once", f"the large item {job.value['n']} has changed")
+        runs.append((job.value["n"], job.attempt))
+
+    if step.variant == "log":
+        await log.workers("pool").seek("next")
+    for n in range(_LARGE_ITEMS):
+        await (log.append if step.variant == "log" else observer.queue("large").push)({"n": n, "text": text})
+    source = proxied.log("large").workers("pool") if step.variant == "log" else proxied.queue("large")
+    consumer = Consumer(handle)
+    actor = Actor(lambda: consumer.work_on(source, workers=_LARGE_ITEMS))
+    everything = until(lambda: len(runs) >= _LARGE_ITEMS or actor.future.done())
+    await within(CALL_TIME * _LARGE_ITEMS, "rule 2", "a pool with large jobs", everything)
+    await consumer.shut_down("a pool with large jobs", actor)
+    check(sorted(runs) == [(n, 1) for n in range(_LARGE_ITEMS)], "exactly once", f"the runs of large jobs are {runs}")
+    if step.variant == "log":
+        await log.trim("next")
+
+
+async def fork(step: Step) -> None:
+    """Fork a program with a running pool. The variant is what runs its workers."""
+    arguments = ["model_fork.py", step.variant, str(_FORK_ITEMS)]
+    program = await asyncio.create_subprocess_exec(PLAN["gevent"], *arguments, stdout=asyncio.subprocess.PIPE)
+    lines = (await program.communicate())[0].decode().splitlines()
+    is_once = sorted(lines) == sorted(f"{n} 1" for n in range(_FORK_ITEMS))
+    check(is_once, "rule 1", f"after a fork, the items and attempts are {lines}")
+    check(program.returncode == 0, "rule 2", f"a program that forks has ended with the status {program.returncode}")

@@ -14,6 +14,8 @@ export const callTime = 5000; // for rule 2; a waiter beyond the limit of long p
 
 // With this timeout, a call that waits for an unrelated call misses its limit by far.
 export const net = connect(undefined, { timeout: 120_000 });
+// See modelProxy for what happens to the requests of this client.
+export const proxied = connect(plan.proxy, { timeout: 120_000 });
 export const data = net.map("data");
 
 const requests = new Map();

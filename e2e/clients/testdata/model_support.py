@@ -37,6 +37,8 @@ CALL_TIME = 5.0  # for rule 2; a waiter beyond the limit of long polls checks it
 # With this timeout, a call that waits for an unrelated call misses its limit by far.
 observer = mosaik.connect_async(timeout=120)
 net: Any = mosaik.connect(timeout=120) if BLOCKING else observer
+# See modelProxy for what happens to the requests of this client.
+proxied: Any = (mosaik.connect if BLOCKING else mosaik.connect_async)(PLAN["proxy"], timeout=120)
 
 
 @dataclasses.dataclass
@@ -328,11 +330,15 @@ class Consumer:
         finally:
             self._ended.append(driver.now)
 
+    async def work_on(self, source: Any, **options: Any) -> None:
+        """Run a pool for a queue or a worker group."""
+        await call(source.run_pool(self.handler, lease=HOUR, stop=self.stop, **options))
+
     async def run_pool(self, name: str, **options: Any) -> None:
-        await call(net.queue(name).run_pool(self.handler, lease=HOUR, stop=self.stop, **options))
+        await self.work_on(net.queue(name), **options)
 
     async def run_workers(self, log_name: str, name: str, **options: Any) -> None:
-        await call(net.log(log_name).workers(name).run_pool(self.handler, lease=HOUR, stop=self.stop, **options))
+        await self.work_on(net.log(log_name).workers(name), **options)
 
     async def run_cursor(self, log_name: str, name: str) -> None:
         await call(net.log(log_name).cursor(name, lease=HOUR).run(self.handler, batch_size=2, stop=self.stop))
