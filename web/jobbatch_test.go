@@ -1,14 +1,17 @@
 package web
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
@@ -214,6 +217,28 @@ func TestBatchIsBoundedInBytes(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// The claims of a Go client share requests too, and those that do not fit are sent again.
+func TestConcurrentTakesOfLargeJobs(t *testing.T) {
+	withCluster(t, []*kind{queueKind}, func(c *cluster) {
+		const jobs = 12
+		for range jobs {
+			c.want(0, 200, "", "POST queues/c", jsonStringOfSize(900_000))
+		}
+		q := must[*jsonQueue](c.t)(collections.NewPriorityQueueClient[collections.JSON, collections.JSON, collections.JSON](c.Node(outsider), "c"))
+		ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
+		defer cancel()
+		var takers sync.WaitGroup
+		for range jobs {
+			takers.Go(func() {
+				if _, err := q.Take(ctx, time.Hour); err != nil {
+					c.t.Error(err)
+				}
+			})
+		}
+		takers.Wait()
 	})
 }
 

@@ -80,7 +80,8 @@ func limitClaims(m *member, commands []replica.Command) []replica.Command {
 func jobsPerPage(sizes []int) int {
 	// A job counts as at most half a page, so that a single huge job does not make the batches before it small.
 	weight := func(i int) int { return min(sizes[i], exchange.MaxPageBytes/2) }
-	n, start, total := claiming.MaxBatch, 0, 0
+	n := claiming.MaxBatch
+	var start, total int
 	for end := range sizes {
 		for total += weight(end); total > exchange.MaxPageBytes; start++ {
 			n, total = min(n, end-start), total-weight(start)
