@@ -134,7 +134,7 @@ func TestImportAtTheSizeLimit(t *testing.T) {
 			}
 		}
 		checkRoundTrip(t, m, m.Clear)
-		if _, err := m.Import(t.Context(), endless{}); !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "line 1 is longer") {
+		if _, err := m.Import(t.Context(), endless{}); !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "line 1: it is longer") {
 			t.Errorf("got %v, want an error about line 1", err)
 		}
 	})
