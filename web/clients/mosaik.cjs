@@ -434,7 +434,10 @@ async function fetchWrite(url, request) {
 }
 
 /** @type {HTTPClient} */
-async function fetchClient(url, request) {
+async function fetchClient(url, plainRequest) {
+  // With HTTP/2, all attempts would share one connection, and an abort would not close it if it is silent.
+  const dispatcher = globalDispatcher();
+  const request = dispatcher ? { ...plainRequest, dispatcher } : plainRequest;
   const response = await (request.method === "GET"
     ? fetch(url, { ...request, cache: "no-store" })
     : fetchWrite(url, request));
@@ -447,14 +450,14 @@ async function fetchClient(url, request) {
 }
 
 /**
- * Return the undici dispatcher that fetch would use, or undefined unless fetch is the original function of Node.js.
+ * Return the undici dispatcher that fetch would use, or undefined outside of Node.js.
  * A program can replace the dispatcher, for example to use a proxy. Version 1 of its interface always uses HTTP/1.1, for
  * which the limits on connections are made, whereas version 2 negotiates HTTP/2.
  */
-function fetchDispatcher() {
+function globalDispatcher() {
   const key = Symbol.for("undici.globalDispatcher.1");
-  if (!String(fetch).includes("internal/deps/undici")) return undefined;
-  if (!(key in globalThis)) new Headers(); // Node.js loads undici on first use.
+  // Node.js loads undici on first use. A test environment with its own fetch may lack Headers.
+  if (!(key in globalThis) && globalThis.Headers) new Headers();
   return /** @type {any} */ (globalThis)[key];
 }
 
@@ -565,7 +568,8 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
 
 /** Send a request with fetch or, if that makes no difference, with its dispatcher. @type {HTTPClient} */
 async function defaultClient(url, request) {
-  const dispatcher = fetchDispatcher();
+  const isOriginalFetch = String(fetch).includes("internal/deps/undici");
+  const dispatcher = isOriginalFetch && globalDispatcher();
   if (!dispatcher) return fetchClient(url, request);
   const response = await dispatch(dispatcher, url, request);
   const followed = request.method === "GET" ? [301, 302, 303, 307, 308] : [307, 308];

@@ -3,6 +3,7 @@
 import asyncio
 import random
 import socket
+import unittest.mock
 
 import anyio
 import mosaik
@@ -66,7 +67,35 @@ async def last_statement():
             await asyncio.sleep(3600)
 
 
+async def group_at_exit():
+    """asyncio.run cancels a task group whose tasks hold locks, and the releases are slow."""
+
+    async def hold(key, task_status):
+        async with net.keyed_lock("keys", key, lease=3600):
+            task_status.started()
+            await asyncio.sleep(3600)
+
+    async def service():
+        async with anyio.create_task_group() as group:
+            for key in exit_keys:
+                await group.start(hold, key)
+            started.set()
+
+    async def send_late(request):
+        await asyncio.sleep(0.2)
+        return await send(request)
+
+    started, send = asyncio.Event(), net._transport.send
+    services.append(asyncio.create_task(service()))
+    await started.wait()
+    unittest.mock.patch.object(net._transport, "send", send_late).start()
+
+
+exit_keys, services = [f"exit{i}" for i in range(8)], []
 asyncio.run(net.create_collection("keyedlock", "keys"))
 for case in timeouts, browser_leaves, last_statement:
     asyncio.run(case())
 asyncio.run(expect_free(["last"]))
+asyncio.run(group_at_exit())
+unittest.mock.patch.stopall()
+asyncio.run(expect_free(exit_keys))

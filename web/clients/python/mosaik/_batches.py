@@ -223,7 +223,7 @@ def _completion(job: AsyncJob, value: object) -> dict[str, object]:
 def _batched_result(job: AsyncJob, value: object) -> bytes | None:
     """Return the result as JSON, or None if it needs a separate request."""
     try:
-        result = encoded(value) if value is not None and job.keeps_result else b"null"
+        result = job._claim.transport.encoder.value(value) if value is not None and job.keeps_result else b"null"
     except Exception:
         return None
     fits = len(result) <= _MAX_BATCHED_RESULT and result.count(b"[") + result.count(b"{") <= _MAX_BATCHED_CONTAINERS

@@ -1,6 +1,7 @@
 """The entry point of the blocking interface."""
 
 import builtins
+import json
 import os
 import ssl
 from collections.abc import Callable, Iterable, Iterator
@@ -13,6 +14,7 @@ from ._blocking_log import Log
 from ._cluster import Cluster
 from ._config import CollectionInfo, JobPolicy
 from ._credentials import TokenFunction
+from ._encoding import Encoder
 from ._events import Event
 from ._functions import FunctionServer
 from ._network import AsyncNetwork
@@ -29,6 +31,7 @@ def connect(
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
     token_file: str | os.PathLike[str] = "",
+    encoder: type[json.JSONEncoder] | None = None,
 ) -> Network:
     """Return a client for a network. No connection is opened until the first request.
 
@@ -46,8 +49,11 @@ def connect(
     ca_file is a PEM file with the certificate authorities to trust instead of the system's, and defaults to
     $MOSAIK_WEB_CA_FILE. It is read again after a verification error. tls replaces the whole TLS configuration, for
     example to present a client certificate.
+
+    encoder is a subclass of json.JSONEncoder, such as DjangoJSONEncoder, that converts other types in values, keys and
+    results. Reads return the converted form.
     """
-    return Network(url, token, timeout, ca_file=ca_file, tls=tls, token_file=token_file)
+    return Network(url, token, timeout, ca_file=ca_file, tls=tls, token_file=token_file, encoder=encoder)
 
 
 class Network:
@@ -62,8 +68,9 @@ class Network:
         ca_file: str | os.PathLike[str] = "",
         tls: ssl.SSLContext | None = None,
         token_file: str | os.PathLike[str] = "",
+        encoder: type[json.JSONEncoder] | None = None,
     ) -> None:
-        self._core = AsyncNetwork(Cluster(BLOCKING, url, token, timeout, ca_file, tls, token_file))
+        self._core = AsyncNetwork(Cluster(BLOCKING, url, token, timeout, ca_file, tls, token_file, Encoder(encoder)))
 
     def map(self, name: str) -> Map:
         """Return a map. Like the other handles, it sends no request and does not create the collection."""

@@ -84,9 +84,14 @@ class Log:
         """Yield the items from start up to, but not including, end."""
         return iterate_blocking(self._core.read(start, end, skip_trimmed=skip_trimmed))
 
-    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> Iterator[LogItem]:
-        """Yield the items from start on, and wait for new ones. After a lost connection, resume at any server."""
-        return iterate_blocking(self._core.tail(start, skip_trimmed=skip_trimmed))
+    def tail(
+        self, start: Position = "oldest", *, skip_trimmed: bool = False, stop: StopEvent | None = None
+    ) -> Iterator[LogItem]:
+        """Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
+
+        The iterator ends within about a second after stop is set, also during an outage.
+        """
+        return iterate_blocking(self._core.tail(start, skip_trimmed=skip_trimmed, stop=stop))
 
     def info(self) -> dict[str, Any]:
         """Return the log's offsets, size and retention, and the progress of its cursors and worker groups."""

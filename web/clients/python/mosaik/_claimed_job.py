@@ -86,7 +86,7 @@ class AsyncJob:
         completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
         if result is not None and self.keeps_result:
             completion["result"] = result
-        body, headers = encoded(completion), trace_headers(self.trace if jobs else None)
+        body, headers = self._claim.transport.encoder.value(completion), trace_headers(self.trace if jobs else None)
         try:
             await self._claim.end("complete", body=body, headers=headers)
         except Error as e:

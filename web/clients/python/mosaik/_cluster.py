@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from ._admission import MAX_CALLS
 from ._credentials import Token, TokenFunction, Trust
-from ._encoding import path_target
+from ._encoding import Encoder, path_target
 from ._http import MAX_IDLE_CONNECTIONS, Exchange, Server
 from ._limits import Limits, shared_limits
 from ._link import Link
@@ -59,7 +59,9 @@ class Cluster:
         ca_file: str | os.PathLike[str],
         tls: ssl.SSLContext | None,
         token_file: str | os.PathLike[str],
+        encoder: Encoder,
     ) -> None:
+        self.encoder = encoder
         urls = _split_urls(url) or _split_urls(os.environ.get("MOSAIK_WEB_URL", "")) or ["http://127.0.0.1:7070"]
         self.runtime, self.servers = runtime, [Server(u) for u in urls]
         self.timeout = _DEFAULT_TIMEOUT if timeout is None else timeout

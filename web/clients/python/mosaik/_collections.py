@@ -8,7 +8,7 @@ from typing import Any
 
 from ._admission import Lane
 from ._attempts import Delivery, Request
-from ._encoding import consistency, duration_string, encoded, key_string, parameters, position_path, quoted
+from ._encoding import consistency, duration_string, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, subscribe
 from ._locks import AsyncEntryLease
@@ -85,30 +85,39 @@ class AsyncMap(AsyncCollection):
     """The asyncio form of Map."""
 
     async def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
-        return await self._read(default, strong, key=key_string(key))
+        return await self._read(default, strong, key=self._transport.encoder.key(key))
 
     async def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
-        return await self._write("PUT", "", encoded(value), key=key_string(key), ttl=ttl)
+        return await self._write(
+            "PUT", "", self._transport.encoder.value(value), key=self._transport.encoder.key(key), ttl=ttl
+        )
 
     def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> AsyncEntryLease:
-        query = parameters(key=key_string(key), lease=lease)
+        query = parameters(key=self._transport.encoder.key(key), lease=lease)
         kind = f"entry {key!r} in the map"
-        return AsyncEntryLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
+        return AsyncEntryLease(
+            self._transport, self.name, self._path, query, wait, kind, self._transport.encoder.value(value)
+        )
 
     async def put_leased(self, key: Any, value: Any, lease: float) -> str:
-        transport, query = self._transport, parameters(key=key_string(key), lease=_checked_lease(lease))
+        transport, query = (
+            self._transport,
+            parameters(key=self._transport.encoder.key(key), lease=_checked_lease(lease)),
+        )
 
         async def release(grant: Mapping[str, Any]) -> None:
             path = self._path + _lease_path(grant["id"], "release")
             await transport.clean_up(Request("POST", path))
 
         path = self._path + "/ephemeral"
-        grant, _ = await transport.claim(path, query, time.monotonic(), release, body=encoded(value))
+        grant, _ = await transport.claim(
+            path, query, time.monotonic(), release, body=self._transport.encoder.value(value)
+        )
         return str(grant["id"])
 
     async def update_leased(self, token: str, value: Any) -> None:
         path = self._path + _lease_path(token, "update")
-        await self._transport.ask(Request("POST", path, body=encoded(value)))
+        await self._transport.ask(Request("POST", path, body=self._transport.encoder.value(value)))
 
     async def extend_lease(self, token: str, lease: float) -> None:
         path, query = self._path + _lease_path(token, "extend"), parameters(lease=_checked_lease(lease))
@@ -118,13 +127,17 @@ class AsyncMap(AsyncCollection):
         await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), lane=Lane.RELEASE))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
-        return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value
+        return (
+            await self._write(
+                "POST", "/add", self._transport.encoder.value(amount), key=self._transport.encoder.key(key), ttl=ttl
+            )
+        ).value
 
     async def update(self, key: Any, change: Callable[[Any], Any]) -> Any:
         while True:
             try:
                 current = await self._transport.send(
-                    Request("GET", self._path, parameters(key=key_string(key), strong=True))
+                    Request("GET", self._path, parameters(key=self._transport.encoder.key(key), strong=True))
                 )
                 # A proxy that compresses the response marks the ETag as weak.
                 old, condition = (
@@ -152,7 +165,12 @@ class AsyncMap(AsyncCollection):
         """Send the write of an update. Return None if its condition fails."""
         try:
             return await self._write(
-                "PUT", "", encoded(value), condition, key=key_string(key), update=self._transport.is_step
+                "PUT",
+                "",
+                self._transport.encoder.value(value),
+                condition,
+                key=self._transport.encoder.key(key),
+                update=self._transport.is_step,
             )
         except Error as e:
             if e.status != 412 or e.effect != "none":
@@ -180,14 +198,14 @@ class AsyncMap(AsyncCollection):
             "delete": list(delete),
         }
         try:
-            return await self._write("POST", "/txn", encoded(body))
+            return await self._write("POST", "/txn", self._transport.encoder.value(body))
         except Error as e:
             if e.status != 412 or e.effect != "none":
                 raise
             return Outcome(e._body.get("key"), False, 0)
 
     async def delete(self, key: Any) -> Outcome:
-        return await self._write("DELETE", key=key_string(key))
+        return await self._write("DELETE", key=self._transport.encoder.key(key))
 
     async def delete_prefix(self, prefix: str) -> Outcome:
         return await self._write("POST", "/delete-prefix", prefix=prefix)
@@ -197,7 +215,9 @@ class AsyncMap(AsyncCollection):
             yield entry["key"], entry["value"]
 
     def follow_key(self, key: Any, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event]:
-        return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes, availability)
+        return subscribe(
+            self._transport, [self._path + "/" + quoted(self._transport.encoder.key(key))], changes, availability
+        )
 
     def follow_prefix(self, prefix: str, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event]:
         if not isinstance(prefix, str):
@@ -209,13 +229,13 @@ class AsyncSet(AsyncCollection):
     """The asyncio form of Set."""
 
     async def has(self, element: Any, strong: bool = True) -> bool:
-        return bool(await self._read(False, strong, key=key_string(element)))
+        return bool(await self._read(False, strong, key=self._transport.encoder.key(element)))
 
     async def add(self, element: Any, ttl: float = 0) -> bool:
-        return (await self._write("PUT", key=key_string(element), ttl=ttl)).ok
+        return (await self._write("PUT", key=self._transport.encoder.key(element), ttl=ttl)).ok
 
     async def remove(self, element: Any) -> bool:
-        return (await self._write("DELETE", key=key_string(element))).ok
+        return (await self._write("DELETE", key=self._transport.encoder.key(element))).ok
 
     def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[Any]:
         return self._pages("elements", strong, prefix=prefix)
@@ -225,16 +245,16 @@ class AsyncList(AsyncCollection):
     """The asyncio form of List."""
 
     async def append(self, value: Any) -> Outcome:
-        return await self._write("POST", "", encoded(value))
+        return await self._write("POST", "", self._transport.encoder.value(value))
 
     async def get(self, position: int, default: Any = None, strong: bool = True) -> Any:
         return await self._read(default, strong, position_path(position))
 
     async def put(self, position: int, value: Any) -> Outcome:
-        return await self._write("PUT", position_path(position), encoded(value))
+        return await self._write("PUT", position_path(position), self._transport.encoder.value(value))
 
     async def insert(self, position: int, value: Any) -> Outcome:
-        return await self._write("POST", position_path(position), encoded(value))
+        return await self._write("POST", position_path(position), self._transport.encoder.value(value))
 
     async def delete(self, position: int) -> Outcome:
         return await self._write("DELETE", position_path(position))
@@ -253,10 +273,10 @@ class AsyncCell(AsyncCollection):
         return await self._read(default, strong)
 
     async def put(self, value: Any) -> Outcome:
-        return await self._write("PUT", "", encoded(value))
+        return await self._write("PUT", "", self._transport.encoder.value(value))
 
     async def add(self, amount: Any = 1) -> Any:
-        return (await self._write("POST", "/add", encoded(amount))).value
+        return (await self._write("POST", "/add", self._transport.encoder.value(amount))).value
 
     async def clear(self) -> Outcome:
         return await self._write("DELETE")
@@ -270,7 +290,11 @@ class AsyncStream:
 
     async def send(self, item: Any) -> None:
         request = Request(
-            "POST", self._path, body=encoded(item), delivery=Delivery.PINNED, server_timeout=_CONSUMER_WAIT
+            "POST",
+            self._path,
+            body=self._transport.encoder.value(item),
+            delivery=Delivery.PINNED,
+            server_timeout=_CONSUMER_WAIT,
         )
         await self._transport.ask(request)
 

@@ -12,7 +12,6 @@ from ._errors import Error
 MAX_CACHED_PATHS = 256  # for each function of a path; most calls repeat a recent path
 _TEXT_PARAMETERS = ("source", "prefix", "order_by")
 _UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _DECODER = json.JSONDecoder()
 _CONVERTED_NAME = re.compile(r'[{,]"(?:-?[0-9][0-9.e+-]*|true|false|null)":')  # may come from a key that is not a str
 
@@ -45,24 +44,36 @@ def position_path(position: int) -> str:
     return f"/{position}"
 
 
-def key_string(key: Any) -> str:
-    """Return a key or an element in the form used in a query."""
-    if key is None:
-        raise Error("invalid_argument", "the key is None", field="key")
-    return plain_text(key)
+class Encoder:
+    """Encodes the values and the keys of a program. It is safe for concurrent use if the class of the program is."""
+
+    def __init__(self, kind: type[json.JSONEncoder] | None = None) -> None:
+        if kind is not None and not (isinstance(kind, type) and issubclass(kind, json.JSONEncoder)):
+            raise TypeError(f"encoder must be a subclass of json.JSONEncoder, not {kind!r}")
+        self._json = (kind or json.JSONEncoder)(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+    def value(self, value: Any) -> bytes:
+        """Return a value as JSON. Raise TypeError or ValueError if JSON cannot represent it."""
+        text = self._json.encode(value)
+        if _CONVERTED_NAME.search(text):
+            json.loads(text, object_pairs_hook=_check_names)
+        return text.encode()
+
+    def key(self, key: Any) -> str:
+        """Return a key or an element in the form used in a query."""
+        if key is None:
+            raise Error("invalid_argument", "the key is None", field="key")
+        return self.text(key)
+
+    def text(self, value: Any) -> str:
+        """Return a value as JSON, but without quotes if that is a string, as for a UUID."""
+        if isinstance(value, str):
+            return value
+        text = self.value(value).decode()
+        return str(json.loads(text)) if text.startswith('"') else text
 
 
-def plain_text(value: Any) -> str:
-    """Return a string unchanged, and any other value as JSON."""
-    return value if isinstance(value, str) else encoded(value).decode()
-
-
-def encoded(value: Any) -> bytes:
-    """Return a value as JSON. Raise TypeError or ValueError if JSON cannot represent it."""
-    text = _ENCODER.encode(value)
-    if _CONVERTED_NAME.search(text):
-        json.loads(text, object_pairs_hook=_check_names)
-    return text.encode()
+encoded = Encoder().value  # for the client's own values
 
 
 def decoded(data: bytearray) -> Any:

@@ -1,10 +1,23 @@
 """The exceptions of the client. All of them can be pickled, so they pass through multiprocessing."""
 
+import contextvars
 import logging
 import traceback
 from typing import Any
 
-logger = logging.getLogger("mosaik")
+_is_logging = contextvars.ContextVar("mosaik is logging", default=False)  # A task of a handler inherits it.
+
+
+class _ClientLogger(logging.LoggerAdapter[logging.Logger]):
+    """Drops the records that a handler causes while it handles one of the client's, because they would recurse."""
+
+    def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
+        if not _is_logging.get():
+            with _is_logging.set(True):
+                self.logger.log(level, msg, *args, stacklevel=2, **options)
+
+
+logger = _ClientLogger(logging.getLogger("mosaik"))
 
 _MAX_ERROR_LENGTH = 2000  # characters of an error message that are sent; a queue keeps 1,024 bytes
 

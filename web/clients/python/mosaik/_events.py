@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import Any
 
 from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Response, StoppedError
-from ._encoding import encoded, parameters, quoted
+from ._encoding import parameters, quoted
 from ._errors import Error, is_temporary, response_error
 from ._http import Exchange
 from ._latest import UnreadEvents
@@ -314,7 +314,7 @@ async def stream_call(transport: Transport, function: str, argument: Any) -> Asy
     request = Request(
         "POST",
         "functions/" + quoted(function),
-        body=encoded(argument),
+        body=transport.encoder.value(argument),
         headers=_ACCEPT_EVENTS,
         delivery=Delivery.ONCE,
         timeout=math.inf,

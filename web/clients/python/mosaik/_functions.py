@@ -7,10 +7,11 @@ from typing import Any
 
 from ._attempts import Backoff, Delivery, Request
 from ._callables import call_guarded, check_callable
-from ._encoding import encoded, parameters, quoted
+from ._encoding import parameters, quoted
 from ._errors import Error, error_message, is_missing, is_temporary, log_failure, logger
 from ._failures import worker_header
 from ._leases import Claim
+from ._libraries import usable_connections
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch, exit_if_forked, process_id
 from ._shutdown import Shutdown
@@ -85,7 +86,8 @@ class FunctionServer:
         try:
             self._pool.handler_started(call)
             try:
-                value = await call_guarded(self._transport.runtime, lambda: self._function(call.argument), canceled)
+                with usable_connections(runtime := self._transport.runtime):
+                    value = await call_guarded(runtime, lambda: self._function(call.argument), canceled)
             finally:
                 self._pool.handler_ended(call)
             exit_if_forked(call.claim.owner)
@@ -117,7 +119,7 @@ class FunctionServer:
         request = Request(
             "POST",
             claim.path + "/result",
-            body=encoded(result),
+            body=self._transport.encoder.value(result),
             delivery=Delivery.REPEATABLE,
             timeout=claim.duration,
             extensible=True,

@@ -5,21 +5,15 @@ from collections.abc import Callable
 from ._callables import call_guarded
 from ._claimed_job import AsyncJob
 from ._errors import Error, Snooze, is_permanent, log_failure, logger
-from ._libraries import close_old_connections
-from ._runtime import Flag, process_id
+from ._libraries import usable_connections
+from ._runtime import Flag
 
 
 async def call_handler(handler: Callable[[AsyncJob], object], job: AsyncJob, canceled: Flag) -> object:
     """Return the handler's result. See call_guarded."""
-    runtime, owner = job._claim.transport.runtime, process_id()
-    if not runtime.suspends:
-        close_old_connections()
-    try:
-        with job._steps:
-            return await call_guarded(runtime, lambda: handler(job), canceled)
-    finally:
-        if not runtime.suspends and owner == process_id():
-            close_old_connections()
+    runtime = job._claim.transport.runtime
+    with usable_connections(runtime), job._steps:
+        return await call_guarded(runtime, lambda: handler(job), canceled)
 
 
 async def complete_job(job: AsyncJob, value: object) -> None:

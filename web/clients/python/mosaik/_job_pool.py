@@ -14,7 +14,6 @@ from collections.abc import Callable
 from ._batches import JobBatcher
 from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
-from ._encoding import encoded
 from ._errors import PermanentError, Snooze, logger
 from ._handlers import call_handler, complete_job, report_failure
 from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
@@ -162,7 +161,9 @@ class JobPool:
     async def _accept_late(self, job: AsyncJob, value: object) -> None:
         """Accept the success of an abandoned handler. Its claim has ended, so this needs the claim of a retry."""
         with contextlib.suppress(Exception):  # The completion reports a value that is not JSON.
-            value = json.loads(encoded(value)) if job.keeps_result else None  # Another job may change the original.
+            value = (
+                json.loads(job._claim.transport.encoder.value(value)) if job.keeps_result else None
+            )  # Another job may change the original.
         logger.warning("attempt %d of job %s succeeded after the pool had reported its timeout", job.attempt, job.key)
         self._late_results.append((job, value))
         for retry in [running.job for running in list(self._running)]:

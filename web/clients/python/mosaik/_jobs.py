@@ -11,7 +11,7 @@ from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
 from ._collections import AsyncCollection, Outcome
 from ._config import JobPolicy, parse_policy, policy_body
-from ._encoding import duration_string, encoded, key_string, parameters, plain_text, quoted
+from ._encoding import duration_string, encoded, parameters, quoted
 from ._errors import Error, JobFailedError, is_temporary
 from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec, job_body, trace_headers
@@ -83,13 +83,13 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         *,
         evict: bool = False,
     ) -> Any:
-        query = parameters(priority=plain_text(priority), delay=delay)
+        query = parameters(priority=self._transport.encoder.text(priority), delay=delay)
         if key is not None:
-            query["key"] = key_string(key)
+            query["key"] = self._transport.encoder.key(key)
         method, headers = "POST" if key is None else "PUT", trace_headers(trace)
         optional = parameters(evict=bool(evict))  # A server without this parameter always evicts.
         result = await self._transport.ask(
-            Request(method, self._path, query, encoded(value), headers, optional=optional)
+            Request(method, self._path, query, self._transport.encoder.value(value), headers, optional=optional)
         )
         return result["key"] if key is None else key
 
@@ -103,22 +103,22 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         unique_for: float = 0,
     ) -> bool:
         query = parameters(
-            key=key_string(key),
-            priority=plain_text(priority),
+            key=self._transport.encoder.key(key),
+            priority=self._transport.encoder.text(priority),
             delay=delay,
             unique=not unique_for,
             unique_for=unique_for,
         )
-        return (await self._write("PUT", "", encoded(value), trace_headers(trace), **query)).ok
+        return (await self._write("PUT", "", self._transport.encoder.value(value), trace_headers(trace), **query)).ok
 
     async def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
-        return await self._read(default, strong, key=key_string(key))
+        return await self._read(default, strong, key=self._transport.encoder.key(key))
 
     async def delete(self, key: Any) -> Outcome:
-        return await self._write("DELETE", key=key_string(key))
+        return await self._write("DELETE", key=self._transport.encoder.key(key))
 
     async def retry(self, key: Any) -> Outcome:
-        return await self._write("POST", "/retry", key=key_string(key))
+        return await self._write("POST", "/retry", key=self._transport.encoder.key(key))
 
     def items(self, state: str = "", strong: bool = True) -> AsyncGenerator[dict[str, Any]]:
         return self._pages("entries", strong, state=state)
@@ -133,7 +133,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         request = Request(
             "GET",
             self._path + "/status",
-            parameters(key=key_string(key), wait=wait),
+            parameters(key=self._transport.encoder.key(key), wait=wait),
             timeout=timeout,
             extensible=True,
             download_timeout=wait + self._transport.timeout,
@@ -162,7 +162,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
 
     async def result(self, key: Any, timeout: float | None = None) -> Any:
         until = time.monotonic() + (math.inf if timeout is None else timeout)
-        with self._transport.wait_for(self._path + "/status", key_string(key), until) as turns:
+        with self._transport.wait_for(self._path + "/status", self._transport.encoder.key(key), until) as turns:
             return await self._result(key, turns, until, is_timed=bool(timeout and timeout > 0))
 
     async def _result(self, key: Any, turns: Wait, until: float, is_timed: bool) -> Any:
@@ -195,7 +195,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     ) -> None:
         job = job_body(JobSpec(value, key, priority, delay, unique, unique_for))
         body = {"cron": cron, "time_zone": time_zone, "every": duration_string(every), "catch_up": catch_up, "job": job}
-        await self._write("PUT", schedule_path(name), encoded(body))
+        await self._write("PUT", schedule_path(name), self._transport.encoder.value(body))
 
     async def schedules(self) -> list[dict[str, Any]]:
         return list((await self._read(None, True, "/jobs/schedules"))["schedules"])
@@ -225,10 +225,14 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         return int((await self._write("POST", "/jobs/delayed/retry")).value)
 
     async def retry_many(self, keys: Iterable[Any]) -> int:
-        return int((await self._write("POST", "/jobs/bulk/retry", encoded({"keys": list(keys)}))).value)
+        return int(
+            (await self._write("POST", "/jobs/bulk/retry", self._transport.encoder.value({"keys": list(keys)}))).value
+        )
 
     async def delete_many(self, keys: Iterable[Any]) -> int:
-        return int((await self._write("POST", "/jobs/bulk/delete", encoded({"keys": list(keys)}))).value)
+        return int(
+            (await self._write("POST", "/jobs/bulk/delete", self._transport.encoder.value({"keys": list(keys)}))).value
+        )
 
 
 def schedule_path(name: str) -> str:

@@ -9,9 +9,11 @@ import logging
 import os
 import sys
 import threading
+from collections.abc import Iterator
 from typing import Any
 
 from ._errors import logger
+from ._runtime import Runtime, process_id
 
 _inherited_connections: list[object] = []  # never freed, because a destructor could end the parent's session
 
@@ -29,6 +31,22 @@ def close_old_connections() -> None:
             db.close_old_connections()
         except Exception:
             logger.exception("cannot close Django's database connections")
+
+
+@contextlib.contextmanager
+def usable_connections(runtime: Runtime) -> Iterator[None]:
+    """Call close_old_connections before and after a blocking handler."""
+    db, owner = None if runtime.suspends else _django_db(), process_id()
+    # A cursor runs in its caller's thread, whose open transaction Django would abort, as in a TestCase.
+    if not db or any(getattr(wrapper, "in_atomic_block", False) for wrapper in db.connections.all()):
+        yield
+        return
+    close_old_connections()
+    try:
+        yield
+    finally:
+        if owner == process_id():  # A forked child would end the parent's session.
+            close_old_connections()
 
 
 async def close_old_async_connections() -> None:

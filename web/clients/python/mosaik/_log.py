@@ -77,6 +77,17 @@ class Batch(list[LogItem]):
         return list, (list(self),)
 
 
+class _PolledFlag(Flag):
+    """The stop event of a program as the flag of a request, which polls it. It cannot wake a waiter."""
+
+    def __init__(self, event: StopEvent) -> None:
+        super().__init__()
+        self._event = event
+
+    def is_set(self) -> bool:
+        return self._event.is_set()
+
+
 class AsyncLog:
     """The asyncio form of Log."""
 
@@ -138,13 +149,17 @@ class AsyncLog:
         items, path, headers = list(values), self._path + "/batch", trace_headers(trace)
         has_identity = source or sequence is not None or previous or self._transport.is_step
         if not (has_identity or condition):
-            return Span(*await append_shared(self._transport, path, headers, encoded(items), len(items)))
+            return Span(
+                *await append_shared(self._transport, path, headers, self._transport.encoder.value(items), len(items))
+            )
         query = parameters(
             source=source, sequence="" if sequence is None else str(sequence), previous=str(previous or "")
         )
         delivery = Delivery.REPEATABLE if query else Delivery.REPLICATED
         query.update(condition)
-        span = await self._transport.ask(Request("POST", path, query, encoded(items), headers, delivery))
+        span = await self._transport.ask(
+            Request("POST", path, query, self._transport.encoder.value(items), headers, delivery)
+        )
         return Span(span["first"], span["last"], span.get("duplicate", False))
 
     async def sequence(self, source: str) -> int | None:
@@ -171,8 +186,20 @@ class AsyncLog:
                 return
             query["from"] = page["next"]
 
-    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem]:
-        return self._tail(_position(start), skip_trimmed, None)
+    def tail(
+        self, start: Position = "oldest", *, skip_trimmed: bool = False, stop: StopEvent | None = None
+    ) -> AsyncGenerator[LogItem]:
+        if stop is None:
+            return self._tail(_position(start), skip_trimmed, None)
+        return self._tail_until(_position(start), skip_trimmed, _PolledFlag(stop))
+
+    async def _tail_until(self, start: str, skip_trimmed: bool, stop: Flag) -> AsyncGenerator[LogItem]:
+        with contextlib.suppress(StoppedError):
+            async with contextlib.aclosing(self._tail(start, skip_trimmed, stop)) as items:
+                async for item in items:
+                    if stop.is_set():  # Only a wait notices it, and a busy log never waits.
+                        return
+                    yield item
 
     async def _tail(self, start: str, skip_trimmed: bool, stop: Flag | None) -> AsyncGenerator[LogItem]:
         events = resumable_events(self._transport, self._path + "/tail", {"from": start}, stop)

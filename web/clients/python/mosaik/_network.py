@@ -1,6 +1,7 @@
 """The entry point for asyncio. The blocking Network wraps AsyncNetwork and documents its methods."""
 
 import builtins
+import json
 import os
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
@@ -11,7 +12,7 @@ from ._cluster import Cluster
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream
 from ._config import CollectionInfo, JobPolicy, config_body, parse_collection
 from ._credentials import TokenFunction
-from ._encoding import encoded, key_string, parameters, quoted
+from ._encoding import Encoder, encoded, parameters, quoted
 from ._events import Event, stream_call, subscribe
 from ._functions import FunctionServer
 from ._jobs import AsyncQueue
@@ -30,9 +31,10 @@ def connect_async(
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
     token_file: str | os.PathLike[str] = "",
+    encoder: type[json.JSONEncoder] | None = None,
 ) -> AsyncNetwork:
     """Return a client for asyncio. It has the same parameters as connect, and needs no await."""
-    return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls, token_file))
+    return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls, token_file, Encoder(encoder)))
 
 
 class AsyncNetwork:
@@ -73,7 +75,7 @@ class AsyncNetwork:
         return AsyncLease(self._transport, name, "locks/" + quoted(name), parameters(lease=lease), wait)
 
     def keyed_lock(self, name: str, key: Any, wait: float | None = None, lease: float = 30.0) -> AsyncLease:
-        query = parameters(key=key_string(key), lease=lease)
+        query = parameters(key=self._transport.encoder.key(key), lease=lease)
         return AsyncLease(self._transport, name, "keyedlocks/" + quoted(name), query, wait)
 
     async def create_collection(
@@ -122,7 +124,7 @@ class AsyncNetwork:
             "POST",
             "functions/" + quoted(function),
             parameters(timeout=limit),
-            encoded(argument),
+            self._transport.encoder.value(argument),
             delivery=Delivery.PINNED,
             timeout=limit + 5,
             extensible=timeout is None,

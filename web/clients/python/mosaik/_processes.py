@@ -242,7 +242,9 @@ class _ChildWorker:
                 await report_failure(job, e)
             return b"null"
         try:
-            return encoded(value if job.keeps_result and not claim.stopped.is_set() else None)
+            return job._claim.transport.encoder.value(
+                value if job.keeps_result and not claim.stopped.is_set() else None
+            )
         except Exception:
             await complete_job(job, value)  # It reports that the value is not JSON.
             return b"null"

@@ -17,7 +17,7 @@ import threading
 import time
 import types
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from ._greenlets import killed_by_fork, run_confined, stop_if_copied
 
@@ -312,6 +312,29 @@ def _start_cleanup[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T
     return task
 
 
+def _keep_loop_open(cleanup: asyncio.Task[Any]) -> None:
+    """Make asyncio.run wait for a cleanup that has lost its caller.
+
+    asyncio.run waits only for the tasks that it has canceled, and anyio starts cleanups after that. But it then closes
+    all asynchronous generators, so an open one waits in its place.
+    """
+
+    async def guard() -> AsyncGenerator[None]:
+        try:
+            yield
+        finally:
+            if not cleanup.done():
+                await asyncio.wait([cleanup])
+
+    def dismiss(_: object) -> None:
+        if not opened.ag_running:  # Otherwise asyncio.run is closing it.
+            run_blocking(opened.aclose())
+
+    opened = cast("types.AsyncGeneratorType[None, None]", guard())
+    run_blocking(anext(opened))
+    cleanup.add_done_callback(dismiss)
+
+
 def _forget_cleanup(task: asyncio.Task[Any]) -> None:
     _cleanups.discard(task)
     if not task.cancelled():
@@ -337,7 +360,11 @@ class AsyncioRuntime(Runtime):
 
     async def shield[T](self, cleanup: Coroutine[Any, Any, T]) -> T:
         task = _start_cleanup(cleanup, "mosaik cleanup")
-        await asyncio.wait([task])
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError:
+            _keep_loop_open(task)
+            raise
         return task.result()
 
     def current_task(self) -> object:

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from ._attempts import Backoff, StoppedError
 from ._errors import Error, is_interruption, is_temporary, logger, needs_split
 from ._leases import Claim
+from ._libraries import usable_connections
 from ._pool import StopEvent
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, exit_if_forked
 from ._shutdown import DEFAULT_GRACE_PERIOD, Shutdown
@@ -131,7 +132,7 @@ class Stage:
         self._shutdown.handler_started(batch)
         try:
             items = copy.deepcopy(batch)  # The handler may change them, and the batch may be repeated.
-            with steps:
+            with usable_connections(self._runtime), steps:
                 await self._runtime.run_handler(
                     functools.partial(self._handler, self._reader._batch(items, steps)), canceled
                 )

@@ -32,6 +32,7 @@ class Transport:
         """A pool or a cursor passes its shutdown. Its workers bound its requests, so only its polls have limits."""
         self.shutdown = shutdown
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
+        self.encoder = cluster.encoder
 
     def with_shutdown(self, shutdown: Shutdown) -> Transport:
         transport = copy.copy(self)
