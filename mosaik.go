@@ -149,9 +149,6 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if network == "" {
 		return nil, fmt.Errorf("mosaik: open: the network name is empty")
 	}
-	if err := input.CheckName(network); err != nil {
-		return nil, fmt.Errorf("mosaik: open: the network name: %w", err)
-	}
 	cfg := node.Config{
 		Network:       id.Of(network),
 		NetworkName:   network,

@@ -29,6 +29,7 @@ func encodings(text string) map[string]string {
 		"a settings file of Windows": text + "\r",
 		"copied from a web page":     " " + strings.ReplaceAll(text, " ", "\u00a0") + "\u200b",
 		"macOS":                      strings.ReplaceAll(text, "é", "e\u0301"),
+		"Windows-1252":               strings.ReplaceAll(text, "é", "\xe9"),
 	}
 }
 

@@ -192,13 +192,8 @@ func WithName(name string) Option {
 // tag is an error.
 func WithTags(tags ...string) Option {
 	return func(c *node.Config) error {
-		for _, tag := range tags {
-			if input.Setting(tag) == "" {
-				return fmt.Errorf("WithTags: a tag is empty")
-			}
-			if err := input.CheckName(tag); err != nil {
-				return fmt.Errorf("WithTags: %w", err)
-			}
+		if slices.ContainsFunc(tags, func(tag string) bool { return input.Setting(tag) == "" }) {
+			return fmt.Errorf("WithTags: a tag is empty")
 		}
 		c.Tags = append(c.Tags, tags...)
 		return nil
@@ -214,9 +209,6 @@ func WithSecret(secret string) Option {
 		clean := input.Setting(secret)
 		if clean == "" {
 			return fmt.Errorf("WithSecret: the secret is empty: check the file or variable that it comes from")
-		}
-		if err := input.CheckName(clean); err != nil {
-			return fmt.Errorf("WithSecret: %w", err)
 		}
 		c.Secret = clean
 		return nil
@@ -235,9 +227,6 @@ func WithFormerSecret(secret string) Option {
 		clean := input.Setting(secret)
 		if clean == "" {
 			return fmt.Errorf("WithFormerSecret: the secret is empty")
-		}
-		if err := input.CheckName(clean); err != nil {
-			return fmt.Errorf("WithFormerSecret: %w", err)
 		}
 		if len(c.FormerSecrets) >= transport.MaxFormerSecrets {
 			return fmt.Errorf("WithFormerSecret: more than %d former secrets", transport.MaxFormerSecrets)

@@ -44,11 +44,8 @@ func WithSecretOptional() Option {
 func applySecretEnv(c *node.Config) error {
 	invalid := func(name string, err error) error { return fmt.Errorf("environment variable %s: %w", name, err) }
 	if secret, set := os.LookupEnv(SecretEnv); set && c.Secret == "" {
-		if input.Setting(secret) == "" {
-			return fmt.Errorf("environment variable %s is set but empty: check the file or variable that it comes from, or unset it", SecretEnv)
-		}
 		if err := WithSecret(secret)(c); err != nil {
-			return invalid(SecretEnv, err)
+			return fmt.Errorf("environment variable %s is set but empty: check the file or variable that it comes from, or unset it", SecretEnv)
 		}
 	}
 	hasFormer := slices.ContainsFunc(c.FormerSecrets, func(s string) bool { return s != transport.NoSecret })

@@ -1,7 +1,6 @@
 package collections
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -52,9 +51,6 @@ func parseOptions(name string, opts []Option) (options, error) {
 	if o.Name == "" {
 		return o, errors.New("collections: the name is empty")
 	}
-	if err := input.CheckName(name); err != nil {
-		return o, fmt.Errorf("collections: the name %q: %w", name, err)
-	}
 	open := o.Key
 	for i, opt := range opts {
 		if opt == nil {
@@ -75,9 +71,6 @@ func WithSecret(secret string) Option {
 	return func(o *options) error {
 		if input.Setting(secret) == "" {
 			return errors.New("collections: WithSecret: the secret is empty")
-		}
-		if err := input.CheckName(secret); err != nil {
-			return fmt.Errorf("collections: WithSecret: %w", err)
 		}
 		if o.rotatesSecret {
 			return errTwoSecrets
@@ -118,9 +111,6 @@ func changeSecret(option, old, next string, change func(old, next groups.Key) gr
 	return func(o *options) error {
 		if input.Setting(old) == "" || input.Setting(next) == "" {
 			return fmt.Errorf("collections: %s: a secret is empty", option)
-		}
-		if err := cmp.Or(input.CheckName(old), input.CheckName(next)); err != nil {
-			return fmt.Errorf("collections: %s: %w", option, err)
 		}
 		if o.Secret {
 			return errTwoSecrets

@@ -64,9 +64,6 @@ func (d *Discovery) AddTags(names ...string) error {
 		if input.Setting(name) == "" {
 			return errors.New("discovery: add tags: a tag is empty")
 		}
-		if err := input.CheckName(name); err != nil {
-			return fmt.Errorf("discovery: add tags: %w", err)
-		}
 	}
 	return d.local.update("add tags", addTags(names))
 }

@@ -27,7 +27,7 @@ func TestCallJSONAcceptsUnquotedBytes(t *testing.T) {
 func TestNameIsNormalized(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "cafe\u0301\r\n", greet)
-		for _, name := range []string{"café", " café\n"} {
+		for _, name := range []string{"café", "caf\xe9", " café\n"} {
 			if _, err := caller[string, string](t, net.Node(1), name).Call(t.Context(), "ann"); err != nil {
 				t.Errorf("%q: %v", name, err)
 			}
@@ -36,9 +36,6 @@ func TestNameIsNormalized(t *testing.T) {
 					t.Errorf("%q: %v", name, err)
 				}
 			}
-		}
-		if _, err := functions.Serve(net.Node(0), "caf\xe9", greet); err == nil {
-			t.Error("a name in Windows-1252 was accepted")
 		}
 		if _, err := functions.Serve(net.Node(0), "\n", greet); err == nil {
 			t.Error("a name of only white space was accepted")

@@ -175,14 +175,11 @@ func startHandler(net *mosaik.Network, name string, o *options, cfg engine.Handl
 	return &Handler{name, h}, nil
 }
 
-// normalizeName returns the normalized name of a function. It fails if the result is empty or in Windows-1252.
+// normalizeName returns the normalized name of a function. It fails if the result is empty.
 func normalizeName(name string) (string, error) {
 	clean := input.Text(name)
 	if clean == "" {
 		return "", errors.New("functions: the name is empty")
-	}
-	if err := input.CheckName(clean); err != nil {
-		return "", fmt.Errorf("functions: the name %q: %w", name, err)
 	}
 	return clean, nil
 }

@@ -149,10 +149,10 @@ const maxCachedKeys = 1024
 // that is easy to guess.
 //
 // Surrounding white space and quotes are ignored, as are other characters that editors and shells add; see
-// docs/reference/network.md. The empty string and text in Windows-1252 yield the zero Key, which [Join] rejects.
+// docs/reference/network.md. The empty string yields the zero Key, which [Join] rejects.
 func KeyFrom(secret string) Key {
 	clean := input.Setting(secret)
-	if clean == "" || input.CheckName(clean) != nil {
+	if clean == "" {
 		return Key{}
 	}
 	k := keyFrom(clean)
@@ -188,10 +188,10 @@ func keyFrom(secret string) Key {
 //
 // The same key and label yield the same subkey on every node, at the cost of one hash. A subkey reveals neither k nor
 // the subkeys of other labels, so a node can be given only the keys of the groups that it may join. Labels need not be
-// secret. If k is the zero value, or label is in Windows-1252, the result is the zero value.
+// secret. If k is the zero value, so is the result.
 func (k Key) Derive(label string) Key {
-	if k.IsZero() || input.CheckName(label) != nil {
-		return Key{}
+	if k.IsZero() {
+		return k
 	}
 	clean := input.Text(label)
 	derived := k.derive(clean)
@@ -223,13 +223,7 @@ func KeyOf(v tickets.Validator) Key {
 
 // OpenKey returns the key of a group that is open to every node of the network. The key is derived from the name alone
 // and is not secret. Restrict access with the network secret or with [RequireTicket].
-// A name in Windows-1252 yields the zero Key, which [Join] rejects.
-func OpenKey(name string) Key {
-	if input.CheckName(name) != nil {
-		return Key{}
-	}
-	return openKey(input.Text(name)).FormerlyUnnormalized(openKey(name))
-}
+func OpenKey(name string) Key { return openKey(input.Text(name)).FormerlyUnnormalized(openKey(name)) }
 
 func openKey(name string) Key {
 	return Key{secret: id.ID{}.Derive([]byte("groups.OpenKey"), []byte(name))}

@@ -13,7 +13,7 @@ func TestNameIsNormalized(t *testing.T) {
 	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.Named("café prices"))
 		var all []*streams.Consumer[int]
-		for _, name := range []string{"café prices\n", "cafe\u0301 prices", "café\u00a0prices "} {
+		for _, name := range []string{"café prices\n", "cafe\u0301 prices", "caf\xe9\xa0prices "} {
 			c := consume[int](t, net.Node(1), streams.Named(name))
 			if c.Name() != p.Name() {
 				t.Errorf("%q was normalized to %q", name, c.Name())
@@ -26,9 +26,6 @@ func TestNameIsNormalized(t *testing.T) {
 		send(t, p, 7)
 		for _, c := range all {
 			expect(t, c, 7)
-		}
-		if _, err := streams.Produce[string](net.Node(0), streams.Named("caf\xe9")); err == nil {
-			t.Error("a name in Windows-1252 was accepted")
 		}
 		if _, err := streams.Produce[string](net.Node(0), streams.Named(" \r\n")); err == nil {
 			t.Error("a name of only white space was accepted")

@@ -190,7 +190,7 @@ func Named(name string) Option {
 			return errors.New("the name is empty")
 		}
 		s.name = name
-		return input.CheckName(name)
+		return nil
 	})
 }
 

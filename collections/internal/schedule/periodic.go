@@ -30,7 +30,7 @@ const (
 func (p Periodic) Resolve() (Periodic, error) {
 	p.Name, p.CatchUp = input.Text(p.Name), cmp.Or(p.CatchUp, 1)
 	interval, isInterval := p.Schedule.(Interval)
-	err := input.CheckName(p.Name)
+	var err error
 	switch {
 	case p.Name == "" || len(p.Name) > maxScheduleName:
 		err = fmt.Errorf("Periodic.Name must have 1 to %d bytes", maxScheduleName)

@@ -9,12 +9,10 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"go.uber.org/goleak"
-	"golang.org/x/text/encoding/charmap"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -42,7 +40,9 @@ func TestText(t *testing.T) {
 		"my\u00a0orders":           "my orders",
 		"or\u200bders\u200e":       "orders",
 		"cafe\u0301":               "café",
-		"caf\xe9":                  "caf\xe9",
+		"caf\xe9":                  "café",
+		"\x80 100":                 "€ 100",
+		"unassigned \x81":          "unassigned \x81",
 		utf16Of("café\r\n"):        "café",
 		"\u1112\u1161\u11ab":       "한",
 		"one\r\ntwo\r\n":           "one\ntwo",
@@ -58,40 +58,6 @@ func TestText(t *testing.T) {
 		if got := Text(given); got != want {
 			t.Errorf("Text(%q) is %q, want %q", given, got, want)
 		}
-	}
-}
-
-// readByV14 reports whether v0.14 has read a string as Windows-1252.
-func readByV14(s string) bool {
-	if utf8.ValidString(s) {
-		return false
-	}
-	common := 0
-	for _, b := range []byte(s) {
-		r := charmap.Windows1252.DecodeByte(b)
-		if r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) {
-			return false
-		}
-		if r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)) {
-			common++
-		}
-	}
-	return 2*common >= len(s)
-}
-
-// CheckName rejects exactly the strings whose ids would change.
-func TestCheckName(t *testing.T) {
-	t.Parallel()
-	for pair := range 1 << 16 {
-		for _, prefix := range []string{"a", "abc"} {
-			s := prefix + string([]byte{byte(pair), byte(pair >> 8)})
-			if err := CheckName(s); (err != nil) != readByV14(s) {
-				t.Fatalf("%q: %v", s, err)
-			}
-		}
-	}
-	if err := CheckName(utf16Of("café")); err != nil {
-		t.Error(err)
 	}
 }
 

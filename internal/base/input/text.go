@@ -3,18 +3,18 @@
 package input
 
 import (
-	"errors"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
 )
 
 // Text returns the canonical form of a name: valid UTF-8 in Unicode normalization form C, without leading or trailing
 // white space and without zero-width characters. Text is idempotent.
 //
-// Data that [Decode] rejects, such as a random key, is returned unchanged. See [CheckName].
+// Binary data, such as a random key, is returned unchanged.
 func Text(s string) string {
 	if isPlainASCII(s) {
 		return s
@@ -69,33 +69,34 @@ func normalizeRune(r rune) rune {
 // isPadding reports whether r is trimmed from the start and end of a string.
 func isPadding(r rune) bool { return r == 0 || unicode.IsSpace(r) }
 
-// decode converts s to UTF-8. It returns false for binary data, including data that only starts like UTF-16.
+// decode converts a name or a secret to UTF-8. It returns false for binary data.
+//
+// Stored ids derive from the result, so it must never change. That is the only reason to recognize Windows-1252, which
+// [Decode] rejects in files.
 func decode(s string) (string, bool) {
 	if utf8.ValidString(s) {
 		return s, true
 	}
-	b, err := Decode([]byte(s))
-	return string(b), err == nil && !strings.ContainsRune(string(b), utf8.RuneError)
+	if text, err := Decode([]byte(s)); err == nil && !strings.ContainsRune(string(text), utf8.RuneError) {
+		return string(text), true
+	}
+	text, _ := charmap.Windows1252.NewDecoder().String(s) // The decoder replaces unassigned bytes.
+	return text, isPlausibleText(text)
 }
 
-// CheckName rejects a name or a secret that looks like Windows-1252. Stores of v0.3 to v0.14 derive ids from the UTF-8 form
-// of exactly these strings, so using their bytes would open an empty group instead of the stored one. The ids of all other
-// strings that are not UTF-8 derive from their bytes. The error does not contain s.
-func CheckName(s string) error {
-	if _, ok := decode(s); ok {
-		return nil
-	}
-	common := 0
-	for _, b := range []byte(s) {
-		switch r := rune(b); {
-		case r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)):
+// isPlausibleText reports whether a string that was decoded as Windows-1252 is likely to be text: it has no control
+// characters, and at least half of it consists of ASCII letters, digits and spaces. About one random 32-byte key in
+// 10,000 passes this test.
+func isPlausibleText(s string) bool {
+	common, all := 0, 0
+	for _, r := range s {
+		if r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) {
+			return false
+		}
+		all++
+		if r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsSpace(r)) {
 			common++
-		case r < ' ', strings.IndexByte("\x7f\x81\x8d\x8f\x90\x9d", b) >= 0: // control characters and unassigned bytes
-			return nil
 		}
 	}
-	if 2*common < len(s) {
-		return nil
-	}
-	return errors.New(`the text is not UTF-8; convert it with "iconv -f WINDOWS-1252 -t UTF-8", which keeps the ids of stored data`)
+	return 2*common >= all
 }
