@@ -14,13 +14,14 @@ from importlib import import_module
 import mosaik
 from support import equal
 
-import_module("django.conf").settings.configure(
-    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite"}}
-)
+name = sys.argv[1]
+databases = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite"}}
+if name == "connections":
+    databases["unused"] = {"ENGINE": "django.db.backends.oracle"}  # Its driver is not installed.
+import_module("django.conf").settings.configure(DATABASES=databases)
 import_module("django").setup()
 db, atomic = import_module("django.db"), import_module("django.db.transaction").atomic
 
-name = sys.argv[1]
 net = mosaik.connect(encoder=import_module("django.core.serializers.json").DjangoJSONEncoder)
 net.create_collection("log", name)
 log = net.log(name)
@@ -94,6 +95,9 @@ def encoder() -> None:
     equal(list(prices.items()), [(str(key), "1.50")])
     assert prices.txn(expect={key: price}, put={key: 2 * price}).ok
     equal(prices.get(key), "3.00")
+    with prices.put_ephemeral("offer", price) as entry:
+        entry.update(3 * price)
+        equal(prices.get("offer"), "4.50")
     with net.keyed_lock("keyedlock", key), contextlib.suppress(mosaik.Error), net.keyed_lock("keyedlock", str(key), 0):
         raise AssertionError("a UUID and its string are different locks")
 

@@ -163,7 +163,7 @@ def lifecycle() -> None:
     libraries: dict[str, Any] = {
         "django.conf": SimpleNamespace(settings=SimpleNamespace(configured=True)),
         "django.db": SimpleNamespace(
-            connections=SimpleNamespace(all=lambda: [database]), close_old_connections=lambda: log.info("close")
+            connections=SimpleNamespace(all=lambda **_: [database]), close_old_connections=lambda: log.info("close")
         ),
         "sentry_sdk": SimpleNamespace(flush=lambda: log.info("sentry")),
     }
@@ -202,7 +202,7 @@ def executors() -> None:
     state.single_thread_executor.submit(int).result()
     libraries: dict[str, Any] = {
         "django.conf": SimpleNamespace(settings=SimpleNamespace(configured=True)),
-        "django.db": SimpleNamespace(connections=SimpleNamespace(all=list), close_old_connections=int),
+        "django.db": SimpleNamespace(connections=SimpleNamespace(all=lambda **_: []), close_old_connections=int),
         "asgiref.sync": SimpleNamespace(
             SyncToAsync=state,
             sync_to_async=lambda f: lambda: asyncio.wrap_future(state.single_thread_executor.submit(f)),

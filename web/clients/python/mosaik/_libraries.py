@@ -38,7 +38,8 @@ def usable_connections(runtime: Runtime) -> Iterator[None]:
     """Call close_old_connections before and after a blocking handler."""
     db, owner = None if runtime.suspends else _django_db(), process_id()
     # A cursor runs in its caller's thread, whose open transaction Django would abort, as in a TestCase.
-    if not db or any(getattr(wrapper, "in_atomic_block", False) for wrapper in db.connections.all()):
+    # An unused alias is skipped, because its driver may be missing.
+    if not db or any(getattr(w, "in_atomic_block", False) for w in db.connections.all(initialized_only=True)):
         yield
         return
     close_old_connections()

@@ -10,7 +10,6 @@ from types import TracebackType
 from typing import Any, cast
 
 from ._attempts import Request
-from ._encoding import encoded
 from ._errors import Error, is_interruption, logger
 from ._existence import Existence
 from ._leases import Claim
@@ -204,4 +203,5 @@ class AsyncEntryLease(AsyncLease):
             raise Error(
                 "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"
             )
-        await self._transport.ask(Request("POST", self._claim.path + "/update", body=encoded(value)))
+        body = self._transport.encoder.value(value)
+        await self._transport.ask(Request("POST", self._claim.path + "/update", body=body))
