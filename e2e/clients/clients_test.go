@@ -88,7 +88,8 @@ func pythonWith(t *testing.T, requirements ...string) string {
 	t.Helper()
 	venv := t.TempDir()
 	proctest.MustRun(t, exec.Command(tier.Tool(t, python.program), "-m", "venv", venv))
-	args := append([]string{"install", "--quiet", "--no-compile", "--disable-pip-version-check"}, requirements...)
+	args := []string{"install", "--quiet", "--no-compile", "--disable-pip-version-check", "--constraint", "testdata/constraints.txt"}
+	args = append(args, requirements...)
 	if output, err := proctest.Run(t, exec.Command(filepath.Join(venv, "bin", "pip"), args...)); err != nil {
 		tier.Unavailable(t, "cannot install %v: %v\n%s", requirements, err, output)
 	}

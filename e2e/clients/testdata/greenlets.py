@@ -136,8 +136,11 @@ def forking_handlers() -> None:
     def handle(_: object) -> str:
         for leave in str, sys.exit:
             if not (child := os.fork()):
-                time.sleep(0.2)  # gevent's waitpid hangs if the child has exited before fork returns.
+                time.sleep(0.2)  # The copies of the other greenlets get time to run.
+                # gevent's waitpid hangs if the child has exited before fork returns.
+                wait_until(Path(f"forked-{os.getpid()}").exists)
                 return str(leave())
+            Path(f"forked-{child}").touch()
             equal(os.waitpid(child, 0)[1], 0)
         note("handled")
         stop.set()

@@ -165,6 +165,9 @@ export const steps = {
   /** Check that a few waiters get a lock in the order of their arrival. The first needs a second poll. */
   async order({ key }) {
     const [lock, served, waiters] = [new Lock("keyed", "", key), [], []];
+    // Otherwise the first waiter would need a new connection and a further request to get its place.
+    const warmUp = lock.use(() => {}, {}, proxied);
+    await promptly(`acquiring ${lock.what}`, warmUp);
     const release = await lock.occupy();
     for (const number of [0, 1, 2]) {
       waiters.push(lock.use(() => served.push(number), {}, number ? net : proxied));

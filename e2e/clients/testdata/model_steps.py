@@ -197,6 +197,8 @@ async def order(step: Step) -> None:
     async def work(number: int) -> None:
         served.append(number)
 
+    # Otherwise the first waiter would need a new connection and a further request to get its place.
+    await promptly(f"acquiring {lock.what}", Actor(lambda: lock.use(ledger.write, client=proxied)).future)
     release, waiters = await lock.occupy(), []
     for number in range(3):
         use = functools.partial(lock.use, functools.partial(work, number), client=net if number else proxied)
