@@ -92,7 +92,7 @@ func (t *Table) notNumber(cell string) error {
 	case !other:
 		return fmt.Errorf("%.40q is not a number", cell)
 	case t.options.DecimalComma:
-		return fmt.Errorf("%.40q has a decimal point, but --decimal-comma is set", cell)
+		return fmt.Errorf("%.40q has a decimal point or several commas, but --decimal-comma is set", cell)
 	default:
 		return fmt.Errorf("%.40q has a comma; use --decimal-comma if it is the decimal separator", cell)
 	}

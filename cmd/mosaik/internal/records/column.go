@@ -17,16 +17,18 @@ var (
 	// grouped matches a number whose points or commas may separate thousands.
 	grouped = regexp.MustCompile(`^[-+\x{2212}]?[1-9]\d{0,2}((\.\d{3})+|(,\d{3})+)$`)
 
-	// version matches a number that may be a version, such as 3.10 or 2024.10. The group is the minor version.
-	version = regexp.MustCompile(`^(?:\d\d?|20\d\d)\.(0|[1-9]\d*)$`)
+	// version matches a number that may be a version, such as 3.10 or 2024.10. The group is the minor version. A longer
+	// fraction belongs to a measurement, such as a coordinate.
+	version = regexp.MustCompile(`^(?:\d{1,3}|20\d\d)\.(0|[1-9]\d{0,2})$`)
 )
 
 // column summarizes the cells of a CSV column that are not empty.
 type column struct {
-	cells, numbers, bools, amounts, quoted int
-	hasCode                                bool
-	hasDecimalPoint                        bool // a point in some number cannot separate thousands
-	declaredNumber                         bool // see Options.Number
+	cells, numbers, bools, amounts int
+	quoted                         int // the cells that are in quotes, although they do not contain the delimiter
+	hasCode                        bool
+	hasDecimalPoint                bool // a point in some number cannot separate thousands
+	declaredNumber                 bool // see Options.Number
 
 	// Each sample is the first cell of its kind.
 	text          sample // neither a number nor a boolean
@@ -52,19 +54,21 @@ func (t *Table) addToColumns(r record) {
 			t.columns[name] = new(column)
 		}
 		if s := (sample{line: r.line, cell: strings.TrimSpace(cell.(string))}); s.cell != "" {
-			t.columns[name].add(s, r.quoted[name], t.options.DecimalComma)
+			t.addCell(t.columns[name], s, r.quoted[name])
 		}
 	}
 }
 
-func (c *column) add(s sample, quoted, decimalComma bool) {
+func (t *Table) addCell(c *column, s sample, quoted bool) {
+	decimalComma := t.options.DecimalComma
 	c.cells++
 	c.hasCode = c.hasCode || code.MatchString(s.cell)
-	if quoted {
+	if quoted && !strings.ContainsRune(s.cell, t.delimiter) {
 		c.quoted++
 	}
 	if _, ok := parseNumber(s.cell, decimalComma); ok {
 		c.addNumber(s, decimalComma)
+		t.quotesMarkText = t.quotesMarkText || !quoted
 	} else if _, ok := parseBool(s.cell); ok {
 		c.bools++
 	} else if _, ok := parseNumber(s.cell, !decimalComma); ok {
@@ -134,14 +138,13 @@ func (t *Table) checkNumbers(name string, typ cellType) error {
 }
 
 // inferType returns the type of a CSV column for JSON values. The column holds numbers or booleans if all its cells that
-// are not empty do. A single cell that looks like a code, such as 007, makes it text. quotesMarkText is the result of
-// [Table.hasUnquotedNumbers].
-func (t *Table) inferType(name string, quotesMarkText bool) (cellType, error) {
+// are not empty do. A single cell that looks like a code, such as 007, makes it text.
+func (t *Table) inferType(name string) (cellType, error) {
 	switch c := t.columns[name]; {
 	case c == nil || c.cells == 0:
 	case c.declaredNumber:
 		return numberCell, nil
-	case c.hasCode, quotesMarkText && c.quoted == c.cells:
+	case c.hasCode, t.quotesMarkText && c.quoted == c.cells:
 	case c.numbers == c.cells:
 		return numberCell, t.checkNumbers(name, "")
 	case c.bools == c.cells:
@@ -153,15 +156,4 @@ func (t *Table) inferType(name string, quotesMarkText bool) (cellType, error) {
 		t.Warnings = append(t.Warnings, fmt.Sprintf("the column %q is imported as text, because line %d has %.40q", name, c.text.line, c.text.cell))
 	}
 	return textCell, nil
-}
-
-// hasUnquotedNumbers reports whether a column has only numbers without quotes. The program that has written such a file
-// quotes only text.
-func (t *Table) hasUnquotedNumbers() bool {
-	for _, c := range t.columns {
-		if c.numbers > 0 && c.numbers == c.cells && c.quoted == 0 {
-			return true
-		}
-	}
-	return false
 }

@@ -221,14 +221,13 @@ func (c *converter) inferTypes(fields []string) (err error) {
 		}
 		c.inferred[field] = textCell
 	}
-	quotesMarkText := c.hasUnquotedNumbers()
 	for _, f := range fields {
 		switch {
 		case c.inferred[f] != "":
 		case c.key.is(f) && c.key.schema.Type == textCell:
 			c.inferred[f] = textCell
 		default:
-			if c.inferred[f], err = c.inferType(f, quotesMarkText); err != nil {
+			if c.inferred[f], err = c.inferType(f); err != nil {
 				return err
 			}
 		}

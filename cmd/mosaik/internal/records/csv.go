@@ -139,14 +139,15 @@ func (t *Table) scanRow(row row, header []string, each func(record) error) error
 		switch {
 		case i < len(header) && header[i] != "":
 			r.values[header[i]] = cell
-			if row.quoted[i] && !strings.ContainsRune(cell, t.delimiter) {
+			if row.quoted[i] {
 				r.quoted[header[i]] = true
 			}
 		case cell == "":
 		case i == 0 && strings.Trim(cell, "0123456789") == "": // the index of pandas or R
 			t.hasIndex = true
 		default:
-			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, quote a cell that contains the delimiter, or remove the lines above the header", r.line, i+1, cell)
+			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, "+
+				"quote a cell that contains the delimiter, choose another with --delimiter, or remove the lines above the header", r.line, i+1, cell)
 		}
 	}
 	if len(r.values) < len(t.fields) {

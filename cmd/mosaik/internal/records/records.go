@@ -53,6 +53,8 @@ type Table struct {
 	delimiter  rune
 	hasIndex   bool // the first column has no name, and holds integers
 	columns    map[string]*column
+	// quotesMarkText is set if some number has no quotes. The program that has written such a file quotes only text.
+	quotesMarkText bool
 }
 
 // record is one row or object.
@@ -60,7 +62,7 @@ type record struct {
 	line int
 	// values holds a string for each cell of a CSV row, and the result of parseValue for each member of an object.
 	values map[string]any
-	// quoted holds the columns whose cells are in quotes, although they do not contain the delimiter.
+	// quoted holds the columns whose cells are in quotes.
 	quoted map[string]bool
 }
 

@@ -136,6 +136,7 @@ func TestErrors(t *testing.T) {
 		{"id,v\n,1", jsonMap, `line 2, column "id": it is missing`},
 		{"id,v\n1.23457E+17,1", jsonMap, `line 2, column "id": 1.23457E+17 looks like`},
 		{"id,v\na,1,5", jsonMap, `line 2, column 3: "5" is in a column without a name`},
+		{"id\nMeier, Ann", jsonMap, `--delimiter`},
 		{"sep=;\nid;v\na", jsonMap, `line 3, column "v": the row ends`},
 		{"id;v\na;1\nb;1,500", jsonMap, `line 3, column "v": "1,500" is ambiguous`},
 		{"id;v\na;1\nb;1,5", jsonMap, `line 3, column "v": "1,5" has a comma; use --decimal-comma`},
@@ -272,6 +273,7 @@ func TestAmbiguousFiles(t *testing.T) {
 		{"k;v\r\nA;1.500\r\nB;12.000\r\nC;250\r\n", "--decimal-comma", Options{DecimalComma: true}, `{"k":"A","v":1500}`},
 		{"k\tv\nA\t1.500\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1.5}`},
 		{"k,v\nA,1.20\nB,1.2\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"1.20"}`},
+		{"k,v\nA,128.10\nB,128.1\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"128.10"}`},
 		{"k,v\nA,3.9\nB,3.10\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":3.9}`},
 		{"k,v\nA,\"101,102,103\"\nB,205\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"101,102,103"}`},
 		{"k,v\nA,\"1,500\"\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1500}`},
@@ -288,6 +290,9 @@ func TestAmbiguousFiles(t *testing.T) {
 		if got, err := firstValue(c.text, c.o); err != nil || got != c.want {
 			t.Errorf("%q with %s: got %s, %v; want %s", c.text, c.flag, got, err, c.want)
 		}
+	}
+	if got, err := firstValue("k;v\nA;101,102,103\n", Options{DecimalComma: true}); !strings.Contains(fmt.Sprint(err), "several commas") {
+		t.Errorf("a list with --decimal-comma: got %s, %v", got, err)
 	}
 	for _, o := range []Options{{Encoding: "utf-8"}, {Encoding: "shift_jis"}, {Encoding: "ansi"}} {
 		if got, err := firstValue("k,v\nA,caf\xe9\n", o); err == nil || !strings.Contains(err.Error(), "--encoding") {
@@ -312,6 +317,9 @@ func TestOrdinaryFiles(t *testing.T) {
 		"k,v\nA,9.50\nB,12\nC,3.25\n":                                  `{"k":"A","v":9.5}`,
 		"k,v\nA,9.25E+00\n":                                            `{"k":"A","v":9.25}`,
 		"k,v\nA,1.0\nB,2.25\n":                                         `{"k":"A","v":1}`,
+		"\"n\",\"v\"\n\"3\",\"1,200.50\"\n":                            `{"n":3,"v":1200.5}`,
+		"\"zip\",\"n\"\n\"10115\",2\n\"20095\",NA\n":                   `{"n":"2","zip":"10115"}`,
+		"k,v\nA,52.5200\nB,48.137\n":                                   `{"k":"A","v":52.52}`,
 		"k;v, EUR\nA;9\n":                                              `{"k":"A","v, EUR":9}`,
 	} {
 		if got, err := firstValue(text, Options{}); err != nil || got != want {
@@ -342,6 +350,7 @@ func TestRecordLimits(t *testing.T) {
 		"{\"id\":1}\n{\"id\":\"" + large + "\"}":                     "line 2: the record is larger than 8 MiB",
 		"[\n{\"id\":\"" + large + "\"}]":                             "line 2: the record is larger than 8 MiB",
 		"id" + strings.Repeat(",c", maxColumns):                      "line 1 has more than 16384 columns",
+		"id,v\na" + strings.Repeat(",", 8_000_000):                   "line 2: a line has more than 1048576 delimiters",
 		"id,v\na," + half + "\nb," + half + "\nc,x":                  "<nil>",
 		strings.Repeat("{\"id\":\""+half+"\"}\n", 3):                 "<nil>",
 	} {

@@ -39,7 +39,7 @@ func newReader(in io.Reader, delimiter rune) *csv.Reader {
 
 // newRowReader returns a reader that starts at a line.
 func (s *source) newRowReader(line int, delimiter rune) (*rowReader, error) {
-	r := &rowReader{limiter: recordLimiter{in: s.open()}, at: s.newCursor(), skippedLines: line - 1}
+	r := &rowReader{limiter: recordLimiter{in: s.open(), delimiter: []byte(string(delimiter))}, at: s.newCursor(), skippedLines: line - 1}
 	if _, err := r.skipUnquoted(func() bool { return r.at.line < line }); err != nil {
 		return nil, err
 	}

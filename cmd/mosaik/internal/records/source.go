@@ -24,6 +24,10 @@ const bufferSize = 64 << 10
 // maxRecordBytes limits the text of a row or an object, which is held in memory. It allows for an element in Base64.
 const maxRecordBytes = 2 * groups.MaxCallBytes
 
+// maxDelimiters limits a line of CSV, because encoding/csv needs about 60 bytes for each cell before the columns can be
+// counted. It exceeds maxColumns, because it includes the delimiters in quotes.
+const maxDelimiters = 1 << 20
+
 var errTooLarge = fmt.Errorf("the record is larger than %d MiB; check for a quote that is not closed", maxRecordBytes>>20)
 
 // source is a copy of the input in UTF-8 that can be read several times.
@@ -81,6 +85,9 @@ type recordLimiter struct {
 	in    io.Reader
 	read  int64 // the number of bytes that Read has returned
 	start int64 // the offset of the current record, which the caller advances
+
+	delimiter  []byte // nil for JSON
+	delimiters int    // their number since the last line break
 }
 
 // Read implements io.Reader.
@@ -91,6 +98,14 @@ func (l *recordLimiter) Read(p []byte) (int, error) {
 	}
 	n, err := l.in.Read(p[:min(int64(len(p)), left)])
 	l.read += int64(n)
+	if l.delimiter == nil || bytes.IndexByte(p[:n], '\n') >= 0 {
+		l.delimiters = 0
+		return n, err
+	}
+	l.delimiters += bytes.Count(p[:n], l.delimiter)
+	if l.delimiters > maxDelimiters {
+		return 0, fmt.Errorf("a line has more than %d delimiters; lines must end with LF or CRLF", maxDelimiters)
+	}
 	return n, err
 }
 
