@@ -7,7 +7,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
 )
 
@@ -80,8 +79,23 @@ func decode(s string) (string, bool) {
 	if text, err := Decode([]byte(s)); err == nil && !strings.ContainsRune(string(text), utf8.RuneError) {
 		return string(text), true
 	}
-	text, _ := charmap.Windows1252.NewDecoder().String(s) // The decoder replaces unassigned bytes.
-	return text, isPlausibleText(text)
+	t := make([]rune, len(s))
+	for i := range t {
+		t[i] = windows1252(s[i])
+	}
+	return string(t), isPlausibleText(string(t))
+}
+
+// windows1252 decodes a Windows-1252 byte. It returns [utf8.RuneError] for unassigned bytes. Only 32 bytes differ from
+// Unicode, and the tables of golang.org/x/text would add 90 KiB to every program.
+func windows1252(b byte) rune {
+	if b < 0x80 || b > 0x9f {
+		return rune(b)
+	}
+	return [32]rune{
+		'€', utf8.RuneError, '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', utf8.RuneError, 'Ž', utf8.RuneError,
+		utf8.RuneError, '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', utf8.RuneError, 'ž', 'Ÿ',
+	}[b-0x80]
 }
 
 // isPlausibleText reports whether a string that was decoded as Windows-1252 is likely to be text: it has no control
