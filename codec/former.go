@@ -11,7 +11,7 @@ import (
 // result encodes those types as they were encoded then, and may have another name than c. Its Append returns an [ErrValue] for a
 // value that c would preserve and the former encoding would change.
 //
-// If the description is that of T without the markers of [MarkRawJSON], the result omits them too.
+// If the description describes T without the markers of [MarkRawJSON], the result omits them too.
 //
 // In all other cases Former returns c, also if the types are incompatible.
 func Former[T any](c Codec[T], description string) Codec[T] {

@@ -16,7 +16,7 @@ type route struct {
 	path      string // relative to the prefix, such as "api/maps/{name}/{key}"
 	summary   string // for the OpenAPI document
 	params    []param
-	required  []param // those of params without which a request fails
+	required  []param // the elements of params without which a request fails
 	request   any     // a value of the request body's type; nil if there is no body
 	response  any     // a value of the response body's type
 	noContent string  // description of the 204 response; empty if the route has none
