@@ -200,6 +200,7 @@ func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 		memory.check(s.node.Memory, s.allGroups)
 		count := s.countGroups()
 		t.tick(s.now(), turn, count > manyGroups, s.workers.overloaded())
+		s.workers.trim()
 		s.keepers.tick(s.now())
 		if turn%clockWatchTicks == 0 {
 			clocks.check(readClocks(s.monotonic), s.allGroups)

@@ -2,12 +2,16 @@ package host
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 )
 
 // maxIdleWorkers limits the number of idle goroutines in a pool. It is also the number of goroutines from which jobs are
 // queued.
 const maxIdleWorkers = 16
+
+// minIdleWorkers is the number of idle goroutines that trim keeps: one for a loop and one for an applier.
+const minIdleWorkers = 2
 
 // jobsPerYield is the number of queued jobs after which a goroutine yields its processor, which is about a millisecond of
 // work.
@@ -61,6 +65,18 @@ func (p *workerPool) overloaded() bool {
 	return len(p.queue) > maxIdleWorkers
 }
 
+// trim stops the goroutine that has been idle for longest. One call per tick releases the stacks after a burst, and costs a busy
+// node little.
+func (p *workerPool) trim() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) > minIdleWorkers {
+		close(p.idle[0])
+		p.idle = slices.Delete(p.idle, 0, 1)
+		p.workers--
+	}
+}
+
 // growLocked starts a goroutine for the queue, unless the queue is empty or a goroutine is ready.
 func (p *workerPool) growLocked() {
 	if p.ready > 0 || len(p.queue) == 0 {
@@ -112,7 +128,7 @@ func (p *workerPool) work(job func()) {
 		}
 		p.idle = append(p.idle, jobs)
 		p.mu.Unlock()
-		job = <-jobs // nil once the pool is closed
+		job = <-jobs // nil after trim or close
 	}
 }
 

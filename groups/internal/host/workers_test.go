@@ -28,6 +28,12 @@ func TestWorkerPoolRunsEveryJob(t *testing.T) {
 			if idle := len(c.idle); idle != maxIdleWorkers {
 				t.Fatalf("%d goroutines are idle, want %d", idle, maxIdleWorkers)
 			}
+			for range maxIdleWorkers {
+				c.trim()
+			}
+			if len(c.idle) != minIdleWorkers || c.workers != minIdleWorkers {
+				t.Fatalf("%d of %d goroutines are idle after trimming, want %d", len(c.idle), c.workers, minIdleWorkers)
+			}
 		}
 		if want := 10 * 3 * maxIdleWorkers; done != want {
 			t.Fatalf("%d jobs ran, want %d", done, want)
