@@ -72,8 +72,8 @@ func (g *handle) Configure(ctx context.Context, opts ...Option) error {
 	if all := w.ApplyTo(core.Policy{Expect: 1, MaxVoters: 1}); !all.Valid() {
 		return notApplied(op, fmt.Errorf("%s: out of range", host.FormatPolicy(w.Policy, w.Parts)))
 	}
-	if o.forkAfter != 0 && o.forkAfter < g.consensus.ElectionTimeout {
-		return notApplied(op, fmt.Errorf("AvailabilityFirst: %v is less than the election timeout, %v", o.forkAfter, g.consensus.ElectionTimeout))
+	if o.forkAfter != 0 && o.forkAfter < g.options.consensus.ElectionTimeout {
+		return notApplied(op, fmt.Errorf("AvailabilityFirst: %v is less than the election timeout, %v", o.forkAfter, g.options.consensus.ElectionTimeout))
 	}
 	if outcome, err := g.host.Configure(ctx, g.done, w, resolve); err != nil {
 		return callFailure(op, outcome, err)

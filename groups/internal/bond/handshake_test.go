@@ -16,7 +16,7 @@ func TestSecondSecret(t *testing.T) {
 	a, b := id.PeerID{1}, id.PeerID{2}
 	na, nb := handshake.NewNonce(), handshake.NewNonce()
 	member := func(secret, second id.ID) *localGroup {
-		return &localGroup{GroupConfig: GroupConfig{Group: group, Secret: secret, SecondSecret: second}}
+		return &localGroup{GroupConfig: &GroupConfig{Group: group, Secret: secret, SecondSecret: second}}
 	}
 	before, during, after := member(old, id.ID{}), member(next, old), member(next, id.ID{})
 	for _, c := range []struct {

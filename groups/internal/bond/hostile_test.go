@@ -117,7 +117,7 @@ func TestHostileInput(t *testing.T) {
 // defects: 34
 func TestProofCannotBeReplayed(t *testing.T) {
 	t.Parallel()
-	l := &localGroup{GroupConfig: GroupConfig{Group: id.Of("g"), Secret: id.Of("secret")}}
+	l := &localGroup{GroupConfig: &GroupConfig{Group: id.Of("g"), Secret: id.Of("secret")}}
 	a, b, c := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
 	na, nb := handshake.NewNonce(), handshake.NewNonce()
 	mac, _ := prove(testNetwork, l, a, b, na, nb)
@@ -127,8 +127,8 @@ func TestProofCannotBeReplayed(t *testing.T) {
 	if !verify(mac, testNetwork, l, a, b, na, nb) {
 		t.Fatal("the valid proof was rejected")
 	}
-	other := &localGroup{GroupConfig: GroupConfig{Group: id.Of("other"), Secret: l.Secret}}
-	guess := &localGroup{GroupConfig: GroupConfig{Group: l.Group, Secret: id.Of("guess")}}
+	other := &localGroup{GroupConfig: &GroupConfig{Group: id.Of("other"), Secret: l.Secret}}
+	guess := &localGroup{GroupConfig: &GroupConfig{Group: l.Group, Secret: id.Of("guess")}}
 	for name, ok := range map[string]bool{
 		"reflected":         verify(mac, testNetwork, l, b, a, nb, na),
 		"nonces swapped":    verify(mac, testNetwork, l, a, b, nb, na),

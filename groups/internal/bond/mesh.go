@@ -64,7 +64,7 @@ type Mesh struct {
 
 // localGroup is the mesh's state for one group of this node.
 type localGroup struct {
-	GroupConfig
+	*GroupConfig
 	listed    peerList    // the versions may be outdated while the group is settled
 	listedIDs []id.PeerID // IDs of the peers in listed; nil until the catalog is read
 	rejected  map[id.PeerID]*PeerRejection
@@ -130,8 +130,8 @@ func Start(env Env) *Mesh {
 	return m
 }
 
-// Add adds a group to the mesh. The group must not be in the mesh already.
-func (m *Mesh) Add(l GroupConfig) {
+// Add adds a group to the mesh. The group must not be in the mesh already. The mesh keeps l, which must not change afterward.
+func (m *Mesh) Add(l *GroupConfig) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {

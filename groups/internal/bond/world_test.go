@@ -170,7 +170,7 @@ func (n *testNode) join(group id.ID, edit func(*GroupConfig)) *testSink {
 		edit(&l)
 	}
 	n.sinks[group] = s
-	n.mesh.Add(l)
+	n.mesh.Add(&l)
 	n.list(group)
 	return s
 }

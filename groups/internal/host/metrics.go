@@ -79,7 +79,7 @@ type groupMetrics struct {
 
 	calls     [len(outcomes)]metric.Number
 	latency   histogram
-	fetchTime histogram
+	fetchTime atomic.Pointer[histogram] // nil before the first fetch, which most groups never need
 
 	rejectionsMu sync.Mutex
 	rejections   map[string]uint64 // rejected bonds by reason; guarded by rejectionsMu
@@ -112,6 +112,12 @@ func (m *groupMetrics) traffic() bond.Traffic {
 type counter struct{ *metric.Number }
 
 func (c counter) Add(x float64) { c.Number.Add(int(x)) }
+
+// fetchTimes returns fetchTime, which it creates if necessary.
+func (m *groupMetrics) fetchTimes() *histogram {
+	m.fetchTime.CompareAndSwap(nil, new(histogram))
+	return m.fetchTime.Load()
+}
 
 // countRejection counts a rejected bond.
 func (m *groupMetrics) countRejection(reason string) {
@@ -303,7 +309,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 			show(ahead, prometheus.GaugeValue, seconds)
 		}
 		out <- total.latency.export(latency, firstCallBucket, key)
-		out <- total.fetchTime.export(fetches, firstFetchBucket, key)
+		out <- total.fetchTimes().export(fetches, firstFetchBucket, key)
 	}
 	return s
 }
@@ -331,7 +337,9 @@ func (m *groupMetrics) addCounters(other *groupMetrics) {
 	add(&m.snapshots, &other.snapshots)
 	add(&m.snapshotsFailed, &other.snapshotsFailed)
 	m.latency.add(&other.latency)
-	m.fetchTime.add(&other.fetchTime)
+	if times := other.fetchTime.Load(); times != nil {
+		m.fetchTimes().add(times)
+	}
 	other.rejectionsMu.Lock()
 	defer other.rejectionsMu.Unlock()
 	for reason, n := range other.rejections {

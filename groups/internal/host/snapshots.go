@@ -192,7 +192,7 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 		if ev.Missing > 0 {
 			l.catchUp.PartsFetched(ev.Missing)
 		}
-		l.metrics.fetchTime.observe(ev.Took, firstFetchBucket)
+		l.metrics.fetchTimes().observe(ev.Took, firstFetchBucket)
 		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Duration(ev.Took))
 		l.events.emit(Event{Kind: StateFetched, Reason: text})
 		l.log.Info("fetched the state of the group", "what", text)
