@@ -44,6 +44,7 @@ func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accep
 	claims := make([]replica.Command, len(b.Take))
 	for i, sequence := range b.Take {
 		claims[i] = c.claimCommand(ctx, min(b.Lease, engine.MaxLease), BatchSlot(b.Worker, i, sequence))
+		claims[i].Do[0].SetOmittable()
 	}
 	sent, err := c.SendBatch(ctx, b.Done, completeWithResult, claims)
 	if err != nil {

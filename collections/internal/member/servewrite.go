@@ -52,10 +52,10 @@ func describeClaims(x *exchange.Write, m *member, first int) {
 	})
 }
 
-// limitClaims returns the commands without the operations of those claims whose jobs would not fit into a page. Such a command
-// keeps its identity, so the first attempt that commits decides for all repetitions which claims have a job.
+// limitClaims returns the commands without the operations of the omittable claims whose jobs would not fit into a page. Such a
+// command keeps its identity, so the first attempt that commits decides for all repetitions which claims have a job.
 func limitClaims(m *member, commands []replica.Command) []replica.Command {
-	first := slices.IndexFunc(commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) })
+	first := slices.IndexFunc(commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) && cmd.Do[0].IsOmittable() })
 	if first < 0 || first == len(commands)-1 || m.Kind != engine.KindQueue {
 		return commands
 	}

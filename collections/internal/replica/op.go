@@ -85,6 +85,12 @@ func ClaimOp(worker string, lease time.Duration, maxAttempts uint64) Op {
 	return Op{Act: Claim, To: Text(worker), At: maxAttempts, TTL: int64(lease)}
 }
 
+// SetOmittable lets a member omit a Claim whose job would make its response too large. Replicas ignore the mark.
+func (o *Op) SetOmittable() { o.With = 1 }
+
+// IsOmittable reports whether a Claim has the mark of SetOmittable.
+func (o *Op) IsOmittable() bool { return o.With == 1 }
+
 // JobRef identifies one claim of a job. Operations on it have no effect once the job has been released or claimed again.
 type JobRef struct {
 	Key   string
