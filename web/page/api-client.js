@@ -1,5 +1,7 @@
 // The base of the clients that read and write one collection through the HTTP API.
 
+import { checkSession } from "./session.js";
+
 const paths = { map: "maps", set: "sets", vec: "lists", cell: "cells", once: "onces", queue: "queues", lock: "locks", log: "logs" };
 const reloadInterval = 1000;
 const readTimeout = 15000; // above the server's timeout
@@ -165,6 +167,9 @@ export class ApiClient {
 			const response = await fetch(this.path + rest, {
 				method, body: value, headers: { "Content-Type": "text/plain", ...headers }, signal: reading ? AbortSignal.timeout(readTimeout) : undefined,
 			});
+			if (response.status === 401) {
+				checkSession();
+			}
 			const server = response.headers.get("Mosaik-Server");
 			this.server = server ?? this.server;
 			const json = (await response.text()).trim();
