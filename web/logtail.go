@@ -108,7 +108,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 		defer memory.release()
 	}
 	stop := func() bool { return true }
-	if reachable := c.collection.reachable(); reachable.Err() == nil {
+	if reachable := c.collection.reachable(); c.abortsWithoutQuorum() && reachable.Err() == nil {
 		stop = context.AfterFunc(reachable, cancel)
 	}
 	l := handleOf[*jsonLog](c)

@@ -53,7 +53,13 @@ func TestLargestValuesOverHTTP(t *testing.T) {
 		for range 2 {
 			send()
 			for line := ""; !strings.Contains(line, value); {
-				line = must(events.ReadString('\n'))(t)
+				next, err := events.ReadString('\n')
+				if err != nil {
+					t.Fatalf("%s: %v after %.300q", path, err, line)
+				}
+				if next != "\n" {
+					line = next
+				}
 			}
 		}
 	}
