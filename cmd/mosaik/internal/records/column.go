@@ -3,6 +3,7 @@ package records
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"strings"
 )
@@ -35,6 +36,7 @@ type column struct {
 	otherNotation sample // a number only with the other decimal separator
 	groupedComma  sample // such as 1,500 or 101,102,103
 	groupedPoint  sample // such as 1.500
+	address       sample // such as 192.168.100.200
 	rounded       sample // such as 4.00638E+12
 	padded        sample // the longest minor version that ends with zero, such as 1.20
 	shortest      sample // the shortest minor version
@@ -87,6 +89,9 @@ func (c *column) addNumber(s sample, decimalComma bool) {
 	case shortened.MatchString(s.cell):
 		c.rounded = cmp.Or(c.rounded, s)
 	case decimalComma:
+		if _, err := netip.ParseAddr(s.cell); err == nil {
+			c.address = cmp.Or(c.address, s)
+		}
 	case !grouped.MatchString(s.cell):
 		c.hasDecimalPoint = c.hasDecimalPoint || hasPoint
 	case hasPoint:
@@ -131,6 +136,8 @@ func (t *Table) checkNumbers(name string, typ cellType) error {
 		return fail(c.groupedPoint, "is ambiguous; use --decimal-comma if the point separates thousands, or read it as a decimal point with")
 	case c.rounded.line > 0 && typ != numberCell:
 		return fail(c.rounded, "may be a long number that a spreadsheet has rounded; export it with all digits, or accept it with")
+	case c.address.line > 0 && typ == "":
+		return fail(c.address, "may be an IP address; read it as a number with")
 	case c.padded.digits > c.shortest.digits && typ == "":
 		return fail(c.padded, fmt.Sprintf("and %.40q in line %d may be versions; read them as numbers with", c.shortest.cell, c.shortest.line))
 	}

@@ -73,7 +73,7 @@ var (
 	// commentedJSON matches JSON below comment lines, which would otherwise be read as CSV.
 	commentedJSON = regexp.MustCompile(`^((#|//|/\*).*\n\s*)+(\[\s*)?\{`)
 	// bracketedName matches the first column of a header such as "[Order ID],[Name]".
-	bracketedName = regexp.MustCompile(`^\[[^][{}",\n]+\][` + commonDelimiters + `]`)
+	bracketedName = regexp.MustCompile(`^\[ *[^][{}",\s][^][{}",\n]*\][\r\n` + commonDelimiters + `]`)
 )
 
 // Parse reads CSV with a header row, a sequence of JSON objects such as JSON Lines, or a JSON array of objects. If the file

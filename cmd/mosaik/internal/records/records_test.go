@@ -294,6 +294,12 @@ func TestAmbiguousFiles(t *testing.T) {
 	if got, err := firstValue("k;v\nA;101,102,103\n", Options{DecimalComma: true}); !strings.Contains(fmt.Sprint(err), "several commas") {
 		t.Errorf("a list with --decimal-comma: got %s, %v", got, err)
 	}
+	if got, err := firstValue("k;v\nA;192.168.100.200\n", Options{DecimalComma: true}); !strings.Contains(fmt.Sprint(err), "IP address") {
+		t.Errorf("an address with --decimal-comma: got %s, %v", got, err)
+	}
+	if got, err := firstValue("[id]\r\nA\r\n", Options{Value: "[id]"}); err != nil || got != `"A"` {
+		t.Errorf("one column in brackets: got %s, %v", got, err)
+	}
 	for _, o := range []Options{{Encoding: "utf-8"}, {Encoding: "shift_jis"}, {Encoding: "ansi"}} {
 		if got, err := firstValue("k,v\nA,caf\xe9\n", o); err == nil || !strings.Contains(err.Error(), "--encoding") {
 			t.Errorf("%s: got %s, %v", o.Encoding, got, err)
