@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,8 @@ type console struct {
 	net    *mosaik.Network
 	url    string
 	signer *jwt.Signer
+	// intercept, if set, serves the requests to the API. It may pass them on to next.
+	intercept atomic.Pointer[func(w http.ResponseWriter, r *http.Request, next http.Handler)]
 }
 
 // openConsole reads the scripts and styles from their directory, so a test binary sees changes without a rebuild.
@@ -47,7 +50,13 @@ func openConsole(t *testing.T) *console {
 	check(os.WriteFile(revoked, nil, 0o600))
 	mux.Handle("/", web.Handler(c.net, web.ScopedTokens(must(jwt.NewBearerValidator(jwt.Keys(must(key.Public())), jwt.RevokedFile(revoked))))))
 	mux.Handle("/page/", http.FileServer(http.Dir("../../web")))
-	server := httptest.NewServer(mux)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if intercept := c.intercept.Load(); intercept != nil && strings.HasPrefix(r.URL.Path, "/api/") {
+			(*intercept)(w, r, mux)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	}))
 	t.Cleanup(func() {
 		c.net.Close() // closes the event streams
 		server.Close()
@@ -77,7 +86,7 @@ func (t *tab) lists(panel, ids string) {
 // enter replaces the text of an input and presses Enter.
 func (t *tab) enter(selector, text string) {
 	t.t.Helper()
-	t.wait(selector, fmt.Sprintf("document.querySelector(%q)", selector))
+	t.wait(selector, fmt.Sprintf("document.querySelector(%q)?.readOnly === false", selector))
 	check(t.eval(fmt.Sprintf("{ const e = document.querySelector(%q); e.focus(); e.select(); }", selector), nil))
 	t.must("Input.insertText", object{"text": text}, nil)
 	t.press("Enter")
@@ -86,9 +95,7 @@ func (t *tab) enter(selector, text string) {
 // answer waits for the dialog, and clicks one of its buttons.
 func (t *tab) answer(label string) {
 	t.t.Helper()
-	button := fmt.Sprintf("[...document.querySelectorAll('dialog[open] button')].find((b) => b.textContent === %q)", label)
-	t.wait("the dialog with "+label, button)
-	check(t.eval(button+".click()", nil))
+	t.wait("the dialog with "+label, clicked(enabledButton("dialog[open]", label)))
 }
 
 // expectClean checks that no user data has become markup, that the view fits a phone, and that the page has no errors.

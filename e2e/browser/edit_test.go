@@ -24,9 +24,17 @@ func openNode(t *testing.T) *mosaik.Network {
 // click clicks the button with the given accessible name.
 func (t *tab) click(label string) {
 	t.t.Helper()
-	button := fmt.Sprintf("[...document.querySelectorAll('button')].find((b) => (b.getAttribute('aria-label') ?? b.textContent) === %q)", label)
-	t.wait("the button "+label, button)
-	t.eval(button+".click()", nil)
+	t.wait("the button "+label, clicked(enabledButton("body", label)))
+}
+
+// enabledButton returns an expression for the button with an accessible name below the element that a selector matches.
+func enabledButton(selector, label string) string {
+	return fmt.Sprintf("[...document.querySelectorAll('%s button')].find((b) => !b.ariaDisabled && (b.ariaLabel ?? b.textContent) === %q)", selector, label)
+}
+
+// clicked returns an expression that clicks an element, and is false if the element does not exist.
+func clicked(element string) string {
+	return "((e) => e && !e.click())(" + element + ")"
 }
 
 // fill calls String.replace with the given JavaScript arguments on the open editor's value, and saves the result.
@@ -76,7 +84,7 @@ func TestEditPreservesValue(t *testing.T) {
 	if v, _ := text.Load(); v != "one\nthree" {
 		t.Errorf("got %q", v)
 	}
-	page.click("Save")
+	page.click("Overwrite")
 	page.wait("the new value", "document.querySelector('.value')?.textContent === '1\\ntwo'")
 	for _, pageErr := range page.takeErrors() {
 		t.Log(pageErr) // The browser logs every error response.
@@ -169,8 +177,7 @@ func TestDeleteOnSecondPage(t *testing.T) {
 	page := browser.open(servePage(t, t.Name(), "127.0.0.1:0") + "#/collections/vec/steps")
 	page.click("Next →")
 	page.click("Delete 120")
-	page.wait("the confirmation", "document.querySelector('.acts .sure')")
-	page.click("Delete 120")
+	page.answer("Delete")
 	page.wait("that the element is gone", "document.querySelectorAll('tbody tr').length === 49")
 	if got, _ := list.Get(120); got != 1121 || list.Len() != 149 {
 		t.Errorf("the list has %d elements, with %d at position 120", list.Len(), got)

@@ -110,15 +110,18 @@ func TestConsoleManagesConsumers(t *testing.T) {
 	page.press("5", "Escape")
 	page.click("Move " + cursor)
 	page.enter("dialog input", "yesterday")
-	page.wait("why the position is invalid", "document.querySelector('dialog[open] input:invalid')")
+	page.shows("Enter a position")
 	if got := must(log.Info(ctx)).Cursors[0].Offset; got != 20 {
 		t.Fatalf("the cursor has moved to %d without a confirmation", got)
 	}
 	page.enter("dialog input", "12")
+	page.shows("from offset 20 to 12, and repeats 8 items")
+	page.answer("Move")
 	page.shows(`cursor\s+12\s+19 items`)
 	page.click("Move billing")
-	page.shows("loses its claimed items")
 	page.enter("dialog input", "next")
+	page.shows("loses 0 claimed items and 0 dead letters")
+	page.answer("Move")
 	page.shows(`worker group\s+31\s+0 items`)
 	page.expectClean()
 }

@@ -124,9 +124,9 @@ func TestNamesAreEscaped(t *testing.T) {
 		t.Errorf("the map has %q, %v", v, ok)
 	}
 	const remove = "[...document.querySelectorAll('tbody tr')].find((r) => r.textContent.includes('a/b?c=d#e')).querySelector('.acts button:last-child')"
+	page.wait("the result", "!document.querySelector('[aria-disabled]')")
 	page.eval(remove+".click()", nil)
-	page.wait("the confirmation", remove+".matches('.sure')")
-	page.eval(remove+".click()", nil)
+	page.answer("Delete")
 	page.wait("that an entry is gone", "document.querySelectorAll('tbody tr').length === 4")
 	if _, ok := m.Get("a/b?c=d#e"); ok {
 		t.Error("the deleted entry is still in the map")
@@ -238,7 +238,7 @@ func TestPollingFallback(t *testing.T) {
 	page.wait("that it is connected", "document.getElementById('lost').hidden")
 }
 
-// List elements are identified by position, so a pending delete is canceled when another element moves into its
+// List elements are identified by position, so a delete does not apply to another element that has moved into its
 // position.
 func TestListChangeCancelsDelete(t *testing.T) {
 	browser := openBrowser(t)
@@ -259,10 +259,11 @@ func TestListChangeCancelsDelete(t *testing.T) {
 	page := browser.open(servePage(t, t.Name(), "127.0.0.1:0") + "#/collections/vec/steps")
 	page.wait("two elements that can be deleted", "document.querySelectorAll('.acts button:last-child').length === 2")
 	page.eval("document.querySelector('.acts button:last-child').click()", nil)
-	page.wait("the confirmation", "document.querySelector('.acts .sure')")
+	page.wait("the confirmation", "document.querySelector('dialog[open]')")
 	if _, err := list.Insert(t.Context(), 0, "pay"); err != nil {
 		t.Fatal(err)
 	}
-	page.wait("three elements and no confirmation", "document.querySelectorAll('tbody tr').length === 3 && !document.querySelector('.acts .sure')")
+	page.answer("Delete")
 	page.wait("the reason", "document.querySelector('.refused')?.textContent.includes('has changed')")
+	page.wait("three elements", "document.querySelectorAll('tbody tr').length === 3")
 }

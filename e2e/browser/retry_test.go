@@ -55,10 +55,11 @@ func TestPageBehindProxy(t *testing.T) {
 		for (const [name, clicks] of [["lines", 2], ["shop/../lines", 1]]) {
 			const client = new CollectionClient("vec", name, () => {});
 			await client.read();
+			let notice;
 			for (let i = 0; i < clicks; i++) {
-				await client.add("", "second");
+				notice = await client.add("", "second").catch((error) => error.message);
 			}
-			notices.push(client.notice ?? "");
+			notices.push(notice);
 			client.close();
 		}
 		return notices;

@@ -5,6 +5,7 @@ import { checkSession } from "./session.js";
 const paths = { map: "maps", set: "sets", vec: "lists", cell: "cells", once: "onces", queue: "queues", lock: "locks", log: "logs" };
 const reloadInterval = 1000;
 const readTimeout = 15000; // above the server's timeout
+const writeTimeout = 60000; // includes the upload of a large value
 export const retryDelay = 5000;
 
 /**
@@ -24,12 +25,25 @@ export function text(value) {
 }
 
 /**
- * parse parses JSON and keeps the source text of integers that JavaScript would round.
+ * literal formats a value like text, but quotes a string that could be mistaken for another value, such as "17".
+ * @param {unknown} value
+ */
+export function literal(value) {
+	try {
+		JSON.parse(text(value));
+		return JSON.stringify(value);
+	} catch {
+		return text(value);
+	}
+}
+
+/**
+ * parse parses JSON and keeps the source text of the numbers that JavaScript would round or format differently.
  * @param {string} json
  */
 export function parse(json) {
-	return JSON.parse(json, (_, value, context) =>
-		(typeof value === "number" && Number.isInteger(value) && !Number.isSafeInteger(value) && context?.source ? JSON.rawJSON(context.source) : value));
+	return JSON.parse(json, (_, value, context = undefined) =>
+		(typeof value === "number" && context && context.source !== String(value) ? /** @type {any} */ (JSON).rawJSON(context.source) : value));
 }
 
 /**
@@ -37,7 +51,7 @@ export function parse(json) {
  * @param {Record<string, string | number | undefined>} params
  */
 export function query(params) {
-	return `?${new URLSearchParams(Object.entries(params).filter(([, value]) => value !== undefined && value !== ""))}`;
+	return `?${new URLSearchParams(Object.entries(params).map(([name, value]) => [name, String(value ?? "")]).filter(([, value]) => value !== ""))}`;
 }
 
 // Pager holds the position in a listing whose pages end with the cursor of the next page.
@@ -56,31 +70,124 @@ export class Pager {
 	}
 
 	back() {
-		this.after = this.before.pop() ?? "";
+		if (this.before.length > 0) {
+			[this.after, this.next] = [this.before.pop(), this.after];
+		}
+	}
+
+	/**
+	 * read fetches the current page or, if that has become empty, the last page before it that has rows.
+	 * @template {{rows: unknown[], next?: string}} Page
+	 * @param {(after: string) => Promise<Page>} fetchPage
+	 * @returns {Promise<Page>}
+	 */
+	async read(fetchPage) {
+		const { after } = this;
+		const page = await fetchPage(after);
+		if (after !== this.after) { // The user has turned the page in the meantime.
+			return page;
+		}
+		if (page.rows.length === 0 && this.before.length > 0) {
+			this.back();
+			return this.read(fetchPage);
+		}
+		this.next = page.next;
+		return page;
+	}
+}
+
+// Conflict is the error of an action whose subject is no longer what the user has seen.
+export class Conflict extends Error {
+	/**
+	 * @param {string} message
+	 * @param {[string, unknown][]} [versions] labeled values that the user can compare
+	 * @param {unknown} [now] the current state, if the action can apply to it instead
+	 */
+	constructor(message, versions, now) {
+		super(message);
+		this.versions = versions;
+		this.now = now;
 	}
 }
 
 /**
- * @typedef {{value?: any, json?: string, etag?: string | null, missing?: boolean, trimmed?: {oldest: number}, changed?: boolean,
- *     misdirected?: boolean, aborted?: boolean, lost?: boolean}} Response
+ * @typedef {{status: number, ok: boolean, value?: any, json: string, etag: string | null, server: string | null}} Response
  */
 
-// ApiClient sends the requests of one view. A subclass implements load, which fetches the data of the view and returns
-// undefined after an error, and accept, which stores that data.
+/**
+ * request is like fetch with a timeout. It leads to the login form if the server no longer accepts the token.
+ * @param {string} url
+ * @param {string} method
+ * @param {string} [body]
+ * @param {Record<string, string>} [headers]
+ */
+async function request(url, method, body, headers) {
+	const response = await fetch(url, { method, body, headers, signal: AbortSignal.timeout(["GET", "OPTIONS"].includes(method) ? readTimeout : writeTimeout) });
+	if (response.status === 401) {
+		checkSession();
+	}
+	return response;
+}
+
+/**
+ * messageOf returns the message of an error response as a sentence, without the names of the Go packages that it has passed.
+ * @param {Response} response
+ */
+function messageOf({ value, status }) {
+	const message = value?.message?.replace(/^((mosaik|collections|groups|functions|codec|not applied): )+/, "") || `the server responded with status ${status}`;
+	return `${message.charAt(0).toUpperCase()}${message.slice(1)}${/[.!?]$/.test(message) ? "" : "."}`;
+}
+
+/** @type {Map<string, Record<string, any>>} the unsaved input of each collection, which outlasts its view */
+const drafts = new Map();
+
+// ApiClient sends the requests of one view. A subclass implements load, accept and loadAccess. Its methods throw errors
+// whose messages are meant for the user.
 export class ApiClient {
+	busy = false; // An action is in progress.
+	/** @type {string | Error | undefined} the result of the latest action */
+	outcome;
+	/** @type {Error | undefined} why the view cannot be read */
+	error;
+	/** @type {boolean | undefined} undefined until the server has reported it */
+	writable;
+
 	/**
 	 * @param {string} kind
 	 * @param {string} name
 	 * @param {() => void} refresh renders the page
 	 */
 	constructor(kind, name, refresh) {
-		Object.assign(this, { kind, name, refresh });
+		this.kind = kind;
+		this.name = name;
+		this.refresh = refresh;
 		this.resource = `${paths[kind]}/${encodeURIComponent(name)}`;
 		this.path = `api/${this.resource}`;
+		this.drafts = drafts.get(this.resource) ?? {};
+		drafts.set(this.resource, this.drafts);
 		this.reads = 0;
+		this.readTime = 0;
 		this.visibilityListener = () => this.onVisibilityChange();
 		addEventListener("visibilitychange", this.visibilityListener);
 	}
+
+	/**
+	 * load fetches the data of the view.
+	 * @returns {Promise<any>}
+	 */
+	async load() {}
+
+	/**
+	 * accept stores the result of load.
+	 * @param {any} _data
+	 */
+	accept(_data) {}
+
+	// loadAccess sets writable.
+	async loadAccess() {}
+
+	// onNavigate is called when the URL has changed, but still selects this collection.
+	onNavigate() {}
 
 	onVisibilityChange() {
 		if (!document.hidden) {
@@ -100,25 +207,31 @@ export class ApiClient {
 		this.timer = undefined;
 		this.reads++;
 		const [sequence, start] = [this.reads, performance.now()];
-		const data = await this.load();
+		const [result] = await Promise.allSettled([this.load(), this.writable === undefined && this.loadAccess()]);
 		if (this.closed || sequence !== this.reads) { // A later read has superseded this one.
 			return;
 		}
-		if (!data) {
+		if (result.status === "rejected") {
+			this.error = result.reason;
 			this.scheduleRead(retryDelay);
-			return;
+		} else {
+			this.readTime = performance.now() - start;
+			this.error = undefined;
+			this.accept(result.value);
+			this.loaded = true;
 		}
-		this.readTime = performance.now() - start;
-		this.error = undefined;
-		this.accept(data);
-		this.loaded = true;
+		if (this.writable === undefined) {
+			this.poll();
+		}
 		this.refresh();
 	}
 
 	scheduleRead(delay = reloadInterval) {
 		this.timer ??= setTimeout(() => {
 			this.timer = undefined;
-			if (!document.hidden && !this.closed) {
+			if (this.busy) { // The rows stay in place until the result of the action is shown.
+				this.scheduleRead();
+			} else if (!document.hidden && !this.closed) {
 				this.read();
 			}
 		}, delay);
@@ -136,79 +249,59 @@ export class ApiClient {
 	 * @param {string} rest
 	 */
 	async allows(method, rest) {
-		try {
-			const response = await fetch(this.path + rest, { method: "OPTIONS" });
-			return (response.headers.get("Allow") ?? "").includes(method);
-		} catch {
-			return false;
+		const response = await request(this.path + rest, "OPTIONS");
+		if (!response.ok) {
+			throw new Error(`status ${response.status}`);
 		}
+		return (response.headers.get("Allow") ?? "").includes(method);
 	}
 
 	/**
-	 * send sends a request and returns the result. On an error, it displays the message and returns undefined. A read
-	 * error stays until the view is read, and a write error until the user's next action.
+	 * send sends a request, and returns undefined if it gets no complete response.
 	 * @param {string} method
 	 * @param {string} rest path and query below the collection
-	 * @param {{value?: string, headers?: Record<string, string>, errorField?: string}} [options] errorField is the field
-	 *     that receives the message
+	 * @param {string} [body]
+	 * @param {Record<string, string>} [headers]
 	 * @returns {Promise<Response | undefined>}
 	 */
-	async send(method, rest, { value, headers = {}, errorField } = {}) {
-		const reading = method === "GET";
-		const messageField = errorField ?? (reading ? "error" : "notice");
+	async send(method, rest, body, headers) {
+		let obstacle;
 		try {
-			const obstacle = await this.obstacle(this.path + rest.split("?")[0]);
-			if (obstacle) {
-				this[messageField] = obstacle;
-				this.refresh();
-				return undefined;
-			}
-			// The server parses plain text according to the collection's type.
-			const response = await fetch(this.path + rest, {
-				method, body: value, headers: { "Content-Type": "text/plain", ...headers }, signal: reading ? AbortSignal.timeout(readTimeout) : undefined,
-			});
-			if (response.status === 401) {
-				checkSession();
-			}
-			const server = response.headers.get("Mosaik-Server");
-			this.server = server ?? this.server;
-			const json = (await response.text()).trim();
-			const result = response.status === 204 ? undefined : parse(json);
-			if (response.ok) {
-				return { value: result, json, etag: response.headers.get("ETag") };
-			}
-			// The collection exists, but the element does not.
-			if (reading && response.status === 404 && result?.field) {
-				return { missing: true };
-			}
-			if (reading && response.status === 410 && result?.oldest) {
-				return { trimmed: result };
-			}
-			if (reading && result?.code === "aborted") {
-				return { aborted: true };
-			}
-			const uncertain = !reading && this.attempt?.uncertain; // An earlier attempt may have been applied.
-			if (response.status === 409 && !uncertain && server && server !== (headers["Mosaik-Server"] ?? server)) {
-				return { misdirected: true };
-			}
-			if (response.status === 412 && !uncertain) {
-				return { changed: true };
-			}
-			this[messageField] = result?.message ?? `The server responded with status ${response.status}`;
-			if (uncertain && [429, 503].includes(response.status) && result?.effect === "none") {
-				this.refresh();
-				return { lost: true };
-			}
-			if (uncertain || (result?.effect === "unknown" && !reading)) {
-				this[messageField] += ". The write may have been applied; check before you retry";
+			obstacle = await this.obstacle(this.path + rest.split("?")[0]);
+			if (!obstacle) {
+				const response = await request(this.path + rest, method, body, headers);
+				const { status, ok } = response;
+				const server = response.headers.get("Mosaik-Server");
+				this.server = server ?? this.server;
+				const json = (await response.text()).trim();
+				return { status, ok, json, value: status === 204 ? undefined : parse(json), etag: response.headers.get("ETag"), server };
 			}
 		} catch {
-			this[messageField] = reading ? "The server does not respond." : "The server does not respond. It is safe to retry: the write is applied at most once.";
-			this.refresh();
-			return reading ? undefined : { lost: true };
+			return undefined;
 		}
-		this.refresh();
-		return undefined;
+		throw new Error(obstacle);
+	}
+
+	/**
+	 * get reads a path below the collection.
+	 * @param {string} rest
+	 * @param {(response: Response) => unknown} [isExpected] selects the error responses that are returned instead of thrown
+	 */
+	async get(rest, isExpected) {
+		const response = await this.send("GET", rest);
+		if (!response?.ok && !(response && isExpected?.(response))) {
+			throw new Error(response ? messageOf(response) : "The server does not respond.");
+		}
+		return response;
+	}
+
+	/**
+	 * lookUp reads an element, and returns undefined if the collection does not have it.
+	 * @param {string} rest
+	 */
+	async lookUp(rest) {
+		const response = await this.get(rest, ({ status, value }) => status === 404 && value?.field);
+		return response.ok ? response : undefined;
 	}
 
 	/**
@@ -221,7 +314,7 @@ export class ApiClient {
 			return "A browser cannot address the names “.” and “..”. Use the command instead.";
 		}
 		if (path.includes("%2F") && !this.keepsPaths) { // This path does not exist unless a proxy decodes it.
-			const { status } = await fetch("api/maps%2Fprobe?limit=0");
+			const { status } = await request("api/maps%2Fprobe?limit=0", "GET");
 			this.keepsPaths = status === 404;
 			if (status === 400) {
 				return "A proxy decodes paths, so this page cannot address a name that contains a slash.";
@@ -234,51 +327,47 @@ export class ApiClient {
 	}
 
 	/**
-	 * sendOnce sends a write, and returns undefined if it failed. If the user retries after a lost response, the write is
-	 * applied at most once: each attempt names the server that knows its idempotency key, and other servers reject it.
+	 * write sends a write, and returns the body of the response, or undefined if a precondition has failed. If the user
+	 * retries after a lost response, the write is applied at most once: each attempt names the server that knows its
+	 * idempotency key, and other servers reject it.
 	 * @param {string} method
 	 * @param {string} rest
-	 * @param {string} [value]
+	 * @param {string} [body] The server parses plain text according to the collection's type.
 	 * @param {Record<string, string>} [headers]
-	 * @returns {Promise<Response | undefined>}
 	 */
-	async sendOnce(method, rest, value, headers) {
-		const what = JSON.stringify([method, rest, value, headers]);
+	async write(method, rest, body, headers) {
+		const what = JSON.stringify([method, rest, body, headers]);
 		if (this.attempt?.what !== what) {
-			this.attempt = { what, key: Array.from(crypto.getRandomValues(new Uint32Array(4))).join("-"), server: this.server };
+			this.attempt = { what, key: Array.from(crypto.getRandomValues(new Uint32Array(4))).join("-"), server: this.server, uncertain: false };
 		}
 		const attempt = this.attempt;
-		const send = () => this.send(method, rest, {
-			value, headers: { "Idempotency-Key": attempt.key, ...(attempt.server && { "Mosaik-Server": attempt.server }), ...headers },
+		const send = () => this.send(method, rest, body, {
+			"Content-Type": "text/plain",
+			"Mosaik-Values": "json", // Otherwise the first write of plain text would restrict a collection to strings.
+			"Idempotency-Key": attempt.key, ...(attempt.server && { "Mosaik-Server": attempt.server }), ...headers,
 		});
-		this.notice = this.report = undefined;
 		let response = await send();
-		if (response?.misdirected) { // after a restart, or behind a load balancer
+		const misdirected = response?.status === 409 && attempt.server && response.server && response.server !== attempt.server;
+		if (misdirected && !attempt.uncertain) { // after a restart, or behind a load balancer
 			attempt.server = undefined;
 			response = await send();
 		}
-		if (response?.lost) {
+		if (!response) {
 			attempt.uncertain = true;
 			attempt.server ??= "unknown"; // Every server rejects this ID.
+			throw new Error("The server does not respond. It is safe to retry: the write is applied at most once.");
+		}
+		const rejected = response.value?.effect === "none";
+		const isPostponed = attempt.uncertain && rejected && [429, 503].includes(response.status);
+		if (!isPostponed) {
+			this.attempt = undefined;
+		}
+		if (response.ok) {
+			return response.value;
+		}
+		if (response.status === 412 && !attempt.uncertain) {
 			return undefined;
 		}
-		this.attempt = undefined;
-		return response;
-	}
-
-	/**
-	 * act sends a write, reports its result to the user, and reads the view again. It returns whether the write succeeded.
-	 * @param {string} method
-	 * @param {string} rest
-	 * @param {(outcome: any) => string} describe returns the report for the body of the response
-	 * @param {string} [value]
-	 */
-	async act(method, rest, describe, value) {
-		const response = await this.sendOnce(method, rest, value);
-		if (response) {
-			this.report = describe(response.value);
-			await this.read();
-		}
-		return Boolean(response);
+		throw new Error(`${messageOf(response)} ${rejected && !attempt.uncertain ? "The write was not applied." : "The write may have been applied; check before you retry."}`);
 	}
 }

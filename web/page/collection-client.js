@@ -1,7 +1,19 @@
 // Reads and writes one collection through the HTTP API. When the collection changes, the displayed page is reloaded, at
 // most once per second.
 
-import { ApiClient, Pager, parse, query, retryDelay, text } from "./api-client.js";
+import { ApiClient, Conflict, Pager, literal, parse, query, retryDelay, text } from "./api-client.js";
+
+/**
+ * @typedef {{id: string, key?: unknown, value?: any}} Row
+ * @typedef {object} Edit the state of the editor
+ * @property {Row} row
+ * @property {number} index of the row on its page
+ * @property {string} draft
+ * @property {boolean} isJSON false if the draft is the content of a string
+ * @property {string} original the JSON of the first draft
+ * @property {string} etag of the value that the user has started from
+ * @property {Error} [error] why the draft was not saved
+ */
 
 const pageSize = 100;
 const maxChanges = 20;
@@ -15,14 +27,6 @@ function encode(draft, isJSON) {
 	return isJSON ? draft : JSON.stringify(draft);
 }
 
-/**
- * ifMatch returns the precondition header for an ETag, if there is one.
- * @param {string} [etag]
- */
-function ifMatch(etag) {
-	return etag ? { "If-Match": etag } : {};
-}
-
 export class CollectionClient extends ApiClient {
 	constructor(kind, name, refresh) {
 		super(kind, name, refresh);
@@ -30,7 +34,7 @@ export class CollectionClient extends ApiClient {
 		this.keyed = ["map", "set"].includes(kind);
 		this.named = !this.single;
 		this.valued = kind !== "set" && kind !== "lock";
-		this.writable = false;
+		/** @type {Row[]} */
 		this.rows = [];
 		this.fresh = new Set(); // IDs of the rows that have just changed
 		this.expanded = new Set(); // IDs of the rows that are shown in full
@@ -39,7 +43,6 @@ export class CollectionClient extends ApiClient {
 		this.changes = [];
 		this.changeCount = 0;
 		this.read();
-		this.checkWritable();
 		this.follow();
 	}
 
@@ -83,36 +86,51 @@ export class CollectionClient extends ApiClient {
 		this.changeCount++;
 		const where = c.key ?? c.at;
 		const what = c.new ?? (c.kind === "gap" ? c.why : undefined);
-		this.changes.unshift({ n: this.changeCount, at: new Date().toISOString(), kind: c.kind, text: [where, what].filter((x) => x !== undefined).map(text).join(" = ").slice(0, 200) });
+		this.changes.unshift({ n: this.changeCount, at: new Date().toISOString(), kind: c.kind, text: [text(where), literal(what)].filter(Boolean).join(" = ").slice(0, 200) });
 		this.changes.length = Math.min(this.changes.length, maxChanges);
 		this.scheduleRead();
 	}
 
-	async checkWritable() {
+	async loadAccess() {
 		this.writable = await this.allows(this.kind === "vec" ? "POST" : "PUT", this.keyed ? "?key=a" : "");
 	}
 
-	load() {
-		return this.send("GET", this.single ? "" : query({ limit: pageSize, after: this.pager.after, prefix: this.prefix }));
+	/** @returns {Promise<Row[]>} */
+	async load() {
+		if (this.single) {
+			const response = await this.lookUp("");
+			return response ? [{ id: "value", value: response.value }] : [];
+		}
+		const page = await this.pager.read(async (after) => {
+			const { entries, elements, next } = (await this.get(query({ limit: pageSize, after, prefix: this.prefix }))).value;
+			const first = after === "" ? 0 : Number(after) + 1; // position of a list's first row
+			const rows = entries ?? elements.map((element, i) => (this.kind === "set" ? { key: element } : { key: first + i, value: element }));
+			return { rows: rows.map((row) => ({ ...row, id: text(row.key) })), next };
+		});
+		return page.rows;
 	}
 
-	accept(response) {
+	/** @param {Row[]} rows */
+	accept(rows) {
 		const old = new Map(this.rows.map((row) => [row.id, JSON.stringify(row)]));
-		this.rows = this.single ? (response.missing ? [] : [{ id: "value", value: response.value }]) : this.rowsOf(response.value);
-		this.fresh = new Set(this.loaded ? this.rows.filter((row) => old.get(row.id) !== JSON.stringify(row)).map((row) => row.id) : []);
-		// Another element may have moved into the selected position.
-		if (this.kind === "vec" && this.fresh.has(this.selected?.id)) {
-			this.moved();
-		}
-		this.pager.next = this.single ? undefined : response.value.next;
+		this.rows = rows;
+		this.fresh = new Set(this.loaded ? rows.filter((row) => old.get(row.id) !== JSON.stringify(row)).map((row) => row.id) : []);
 	}
 
-	rowsOf(response) {
-		const first = this.pager.after === "" ? 0 : Number(this.pager.after) + 1; // position of a list's first row
-		if (response.entries) {
-			return response.entries.map((entry) => ({ ...entry, id: text(entry.key) }));
-		}
-		return response.elements.map((element, i) => (this.kind === "set" ? { id: text(element), key: element } : { id: String(first + i), key: first + i, value: element }));
+	/** @returns {Edit | undefined} */
+	get edit() {
+		return this.drafts.edit;
+	}
+
+	// isDirty reports whether the editor has text that is not saved.
+	get isDirty() {
+		return Boolean(this.edit) && encode(this.edit.draft, this.edit.isJSON) !== this.edit.original;
+	}
+
+	// shownRows includes the row of the editor even if it has left the page, so that the draft stays.
+	get shownRows() {
+		const { edit, rows } = this;
+		return !edit || rows.some((row) => row.id === edit.row.id) ? rows : rows.toSpliced(edit.index, 0, edit.row);
 	}
 
 	setPrefix(prefix) {
@@ -125,109 +143,96 @@ export class CollectionClient extends ApiClient {
 		return this.single ? "" : this.kind === "vec" ? `/${row.key}` : `?${new URLSearchParams({ key: text(row.key) })}`;
 	}
 
-	deselect() {
-		this.selected = undefined;
-		this.refresh();
-	}
-
-	moved() {
-		this.selected = undefined;
-		this.notice = "The element has changed, or was removed. Check its value, and try again.";
-		this.refresh();
-	}
-
-	// choose selects a row for editing or deletion. It reads the value again, so that the write affects only the value
-	// that the user has seen, even if list elements have moved.
-	async choose(row, action) {
-		this.notice = undefined;
-		const now = this.kind === "set" ? {} : await this.send("GET", this.at(row));
-		if (!now) {
-			return;
-		}
-		if (now.missing || (this.kind === "vec" && JSON.stringify(now.value) !== JSON.stringify(row.value))) {
-			this.moved();
-			this.scheduleRead(0);
-			return;
+	/**
+	 * startEdit opens the editor. It reads the value again, because a listing has no ETags.
+	 * @param {Row} row
+	 */
+	async startEdit(row) {
+		const now = await this.lookUp(this.at(row));
+		const hasMoved = this.kind === "vec" && now && !isSame(now.value, row.value); // Another element may have taken the position.
+		if (!now || hasMoved) {
+			throw new Conflict("The element has changed, or was deleted.", now && [["Before", row.value], ["Now", now.value]]);
 		}
 		// A text area converts carriage returns, so a string that has any is edited as JSON.
 		const isJSON = typeof now.value !== "string" || now.value.includes("\r");
 		const draft = isJSON ? now.json : now.value;
-		this.selected = { id: row.id, action, etag: this.kind === "vec" || action === "edit" ? now.etag : undefined, draft, isJSON, original: encode(draft, isJSON) };
+		this.drafts.edit = { row, index: this.rows.findIndex(({ id }) => id === row.id), etag: now.etag, draft, isJSON, original: encode(draft, isJSON) };
+	}
+
+	closeEditor() {
+		this.drafts.edit = undefined;
 		this.refresh();
 	}
 
 	/**
-	 * write reports whether the write succeeded.
-	 * @param {string} method
-	 * @param {string} rest
-	 * @param {{value?: string, headers?: Record<string, string>, onConflict?: () => unknown}} options onConflict is
-	 *     required if the headers have a precondition, and is called if it fails
+	 * save writes the editor's draft. An unchanged value is not written, because JSON cannot represent every value exactly.
+	 * @param {Record<string, string>} [condition] is the now of an earlier conflict, to replace the value that it has shown
 	 */
-	async write(method, rest, { value, headers, onConflict }) {
-		const response = await this.sendOnce(method, rest, value, headers);
-		if (response?.changed) {
-			await onConflict();
-			this.refresh();
-			this.scheduleRead(0);
-			return false;
+	async save(condition) {
+		const { row, etag, draft, isJSON } = this.edit;
+		if (!this.isDirty && !condition && !this.attempt?.uncertain) {
+			return undefined;
 		}
-		if (response) {
-			this.selected = undefined;
-			await this.read();
+		// Even an overwrite is conditional, which also keeps the expiry.
+		if (await this.write("PUT", this.at(row), encode(draft, isJSON), { "Content-Type": "application/json", ...(condition ?? { "If-Match": etag }) })) {
+			return "Saved the value.";
 		}
-		return Boolean(response);
+		const now = await this.lookUp(this.at(row));
+		if (!now) {
+			throw new Conflict("The value was deleted elsewhere. Your draft is not saved.", undefined, this.kind === "vec" ? undefined : { "If-None-Match": "*" });
+		}
+		throw new Conflict("The value was changed elsewhere. Your draft is not saved.", [["Now", now.value]], { "If-Match": now.etag });
 	}
 
-	// add never replaces a value.
-	add(key, value) {
+	/**
+	 * add never replaces a value.
+	 * @param {string} key
+	 * @param {string} value
+	 */
+	async add(key, value) {
+		const at = this.at({ key });
 		if (this.kind === "vec") {
-			return this.write("POST", "", { value });
+			await this.write("POST", "", value);
+		} else if (this.kind === "set") {
+			if (await this.lookUp(at)) { // Adding the element again would remove its expiry.
+				throw new Conflict(`The element “${key}” already exists.`);
+			}
+			await this.write("PUT", at);
+		} else if (!await this.write("PUT", at, value, { "If-None-Match": "*" })) {
+			const now = await this.lookUp(at);
+			throw new Conflict(this.single ? "A value was set elsewhere, and has not been replaced." : `The key “${key}” already exists. Use Edit to change its value.`, now && [["Now", now.value]]);
 		}
-		if (this.kind === "set") {
-			return this.addElement(key);
-		}
-		const onConflict = () => {
-			this.notice = this.single ? "A value was set elsewhere, and has not been replaced." : `The key “${key}” already exists. Use Edit to change its value.`;
+		return this.single ? "Set the value." : this.keyed ? `Added “${key}”.` : "Added the element to the end of the list.";
+	}
+
+	/**
+	 * remove deletes a row if it still has the value that the user has seen.
+	 * @param {Row} row
+	 */
+	async remove(row) {
+		const at = this.at(row);
+		const check = async () => {
+			const now = await this.lookUp(at);
+			if (!now) {
+				throw new Conflict("The element no longer exists.");
+			}
+			if (this.valued && !isSame(now.value, row.value)) {
+				throw new Conflict("The value has changed, so nothing was deleted.", [["Before", row.value], ["Now", now.value]], { ...row, value: now.value });
+			}
+			return this.valued ? { "If-Match": now.etag } : {};
 		};
-		return this.write("PUT", this.at({ key }), { value, headers: { "If-None-Match": "*" }, onConflict });
-	}
-
-	// addElement does not add an element of a set again, which would remove its expiry.
-	async addElement(key) {
-		const now = await this.send("GET", this.at({ key }), { errorField: "notice" });
-		if (now?.missing) {
-			return this.write("PUT", this.at({ key }), {});
+		if (!await this.write("DELETE", at, undefined, await check())) {
+			await check();
+			throw new Error("The value was being changed, so nothing was deleted. Try again.");
 		}
-		if (now) {
-			this.notice = `The element “${key}” already exists.`;
-			this.refresh();
-		}
-		return false;
+		return this.keyed ? `Deleted “${row.id}”.` : "Deleted the value.";
 	}
+}
 
-	// put saves the editor's text. An unchanged value is not written, because JSON cannot represent every value exactly.
-	async put(row, draft) {
-		const selected = this.selected;
-		const value = encode(draft, selected.isJSON);
-		if (value === selected.original && !this.attempt?.uncertain) {
-			this.notice = undefined;
-			this.deselect();
-			return true;
-		}
-		const onConflict = () => (this.kind === "vec" ? this.moved() : this.offerOverwrite(row, selected));
-		return this.write("PUT", this.at(row), { value, headers: { "Content-Type": "application/json", ...ifMatch(selected.etag) }, onConflict });
-	}
-
-	// offerOverwrite lets the next save replace the current value. That write is conditional too, which keeps the expiry.
-	async offerOverwrite(row, selected) {
-		const now = await this.send("GET", this.at(row), { errorField: "notice" });
-		if (now) {
-			Object.assign(selected, { etag: now.etag, original: undefined });
-			this.notice = "The value was changed elsewhere since you started editing. Save again to overwrite it.";
-		}
-	}
-
-	remove(row) {
-		return this.write("DELETE", this.at(row), { headers: ifMatch(this.selected.etag), onConflict: () => this.moved() });
-	}
+/**
+ * @param {unknown} a
+ * @param {unknown} b
+ */
+function isSame(a, b) {
+	return JSON.stringify(a) === JSON.stringify(b);
 }

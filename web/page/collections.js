@@ -1,6 +1,7 @@
 // The list of collections, and the live view of one collection's contents.
 
-import { isReadable, text } from "./api-client.js";
+import { act, addForm, confirm, control, outcome } from "./action.js";
+import { Conflict, isReadable, literal, text } from "./api-client.js";
 import { CollectionClient } from "./collection-client.js";
 import { dismiss } from "./dialog.js";
 import { h } from "./dom.js";
@@ -12,14 +13,16 @@ import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
 import { QueueClient } from "./queue-client.js";
 import { queueView } from "./queue.js";
-import { actionsColumn, addForm, alert, pages } from "./rows.js";
+import { actionsColumn, failure, inFull, pages } from "./rows.js";
 import { backupAge } from "./storage.js";
+
+/** @import {Row} from "./collection-client.js" */
 
 export function list(model, filter, refresh) {
 	const rows = filter(model.collections, (g) => g.name);
 	return table("collections", [
 		{ title: "Name", cell: (g) => [mark(levelOf(model, g)), link(viewOf(g), g.collection.name)], sort: (g) => g.collection.name },
-		{ title: "Kind", cell: (g) => g.collection.kind, sort: (g) => g.collection.kind },
+		{ title: "Kind", class: "word", cell: (g) => g.collection.kind, sort: (g) => g.collection.kind },
 		{ title: "Leader", class: "wide", cell: (g) => (g.leader ? nodeLink(model, g.leader) : "none"), sort: (g) => model.label(g.leader) },
 		{ title: "Elements", class: "num wide", cell: (g) => (isRestricted(g) ? "–" : number(g.collection.elements)), sort: (g) => g.collection.elements ?? 0, down: true },
 		{ title: "Replicas", class: "num", cell: (g) => memberCount(g), sort: (g) => g.members.length, down: true },
@@ -53,6 +56,7 @@ export function leave(route) {
 		client.close();
 		client = undefined;
 	}
+	client?.onNavigate();
 }
 
 export function detail(model, kind, ...rest) {
@@ -70,6 +74,7 @@ export function detail(model, kind, ...rest) {
 	return [
 		title(levelOf(model, g), name, kinds[kind] ?? kind, undefined, heading),
 		problemsPanel(model, `groups/${g.id}`),
+		client && outcome(client),
 		top,
 		h("div", { class: `columns two ${kind}`, key: `${kind}/${name}` },
 			h("div", { class: "column" }, main),
@@ -95,7 +100,7 @@ const views = { queue: { Client: QueueClient, view: queueView }, log: { Client: 
 function elementsView(s) {
 	const labels = { key: s.keyed && (s.kind === "set" ? "Element" : "Key"), value: s.valued && "Value", action: s.single ? "Set" : "Add" };
 	return {
-		main: h("section", { class: "panel", "aria-label": "Content" }, toolbar(s), alert(s.notice ?? s.error), canAdd(s) && addForm(labels, (key, value) => s.add(key, value)), content(s)),
+		main: h("section", { class: "panel", "aria-label": "Content" }, toolbar(s), failure(s.error), canAdd(s) && addForm(s, labels, (key, value) => s.add(key, value)), content(s)),
 		side: panel("Latest changes", s.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, s.changes.map((c) =>
 			h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
 	};
@@ -120,25 +125,26 @@ function content(s) {
 	if (!s.loaded) {
 		return emptyState(s.error ? "" : "Loading…");
 	}
-	if (s.rows.length === 0) {
+	const rows = s.shownRows;
+	if (rows.length === 0) {
 		return emptyState(s.prefix ? "No key has this prefix." : "The collection is empty.");
 	}
 	const columns = [];
 	if (s.named) {
-		columns.push({ title: s.kind === "vec" ? "Position" : s.kind === "set" ? "Element" : "Key", class: "key", cell: (r) => truncated(s, r, r.key) });
+		columns.push({ title: s.kind === "vec" ? "Position" : s.kind === "set" ? "Element" : "Key", class: "key", cell: (r) => h("div", { tabindex: 0 }, truncated(s, r, r.key)) });
 	}
 	if (s.kind === "lock") {
 		columns.push({ title: "Held by", cell: (r) => (r.value.held ? r.value.holder : "none") });
 	}
 	if (s.valued) {
-		columns.push({ title: "Value", cell: (r) => (s.selected?.id === r.id && s.selected.action === "edit" ? editor(s, r) : truncated(s, r, r.value, "value")) });
+		columns.push({ title: "Value", cell: (r) => (s.edit?.row.id === r.id ? editor(s, r) : truncated(s, r, r.value, "value")) });
 	}
 	if (s.writable && s.kind !== "lock" && s.kind !== "once") {
 		columns.push(actionsColumn((r) => actions(s, r)));
 	}
 	return [
-		table("content", columns.map((column) => ({ ...column, cell: ({ row }) => column.cell(row) })),
-			s.rows.map((row) => ({ key: row.id, row, class: s.fresh.has(row.id) ? "fresh" : null }))),
+		h("div", { key: "content", class: "elements" }, table("content", columns.map((column) => ({ ...column, cell: ({ row }) => column.cell(row) })),
+			rows.map((row) => ({ key: row.id, row, class: s.edit?.row.id === row.id ? "editing" : s.fresh.has(row.id) ? "fresh" : null })))),
 		pages(s, s.pager),
 	];
 }
@@ -146,7 +152,7 @@ function content(s) {
 // truncated renders a key or a value. A long one is truncated until the user expands it.
 function truncated(s, row, value, kind) {
 	const limit = kind === "value" ? 300 : 100;
-	const all = text(value);
+	const all = kind === "value" ? literal(value) : text(value);
 	if (all === "") {
 		return h("span", { class: `faint ${kind ?? ""}` }, "empty");
 	}
@@ -160,38 +166,89 @@ function truncated(s, row, value, kind) {
 	return [h("code", { class: kind }, all.slice(0, limit), "…"), h("button", { type: "button", class: "more", onclick: more }, `Show all ${number(all.length)} characters`)];
 }
 
+/**
+ * @param {CollectionClient} s
+ * @param {Row} row
+ */
 function editor(s, row) {
+	const { edit } = s;
+	const save = async (condition) => {
+		if (s.busy) {
+			return;
+		}
+		if (await act(s, () => s.save(condition), (error) => { edit.error = error; })) {
+			closeEditor(s);
+		} else {
+			focusEditor();
+		}
+	};
 	const submit = (event) => {
 		event.preventDefault();
-		s.put(row, event.target.elements.value.value).then((ok) => ok && focusButton(`Edit ${text(row.key)}`));
+		save();
 	};
 	const key = (event) => {
 		if (event.key === "Escape") {
-			s.deselect();
-			focusButton(`Edit ${text(row.key)}`);
-		} else if (event.key === "Enter" && !event.shiftKey && !event.isComposing) {
-			event.preventDefault();
-			event.target.form.requestSubmit();
+			closeEditor(s);
+		} else if (event.key === "Enter" && !event.shiftKey && !event.isComposing && event.target.matches("textarea")) {
+			submit(event);
 		}
 	};
-	return h("form", { class: "edit", onsubmit: submit },
-		h("textarea", { name: "value", "aria-label": `Value of ${text(row.key)}`, title: "Enter saves, Shift+Enter inserts a new line", rows: Math.min(12, s.selected.draft.split("\n").length + Math.floor(s.selected.draft.length / 60)),
-			value: s.selected.draft, oninput: (e) => { s.selected.draft = e.target.value; }, onkeydown: key }),
+	const condition = edit.error instanceof Conflict && edit.error.now;
+	return h("form", { class: "edit", onsubmit: submit, onkeydown: key },
+		h("textarea", { name: "value", "aria-label": `Value of ${text(row.key)}`, title: "Enter saves, Shift+Enter inserts a new line", readonly: s.busy,
+			value: edit.draft, oninput: (e) => { edit.draft = e.target.value; } }),
 		h("label", { title: "Save the text as JSON instead of as a string" },
-			h("input", { type: "checkbox", checked: s.selected.isJSON, onchange: (e) => { s.selected.isJSON = e.target.checked; } }), "JSON"),
-		h("button", null, "Save"));
+			h("input", { type: "checkbox", checked: edit.isJSON, disabled: s.busy, onchange: (e) => { edit.isJSON = e.target.checked; } }), "JSON"),
+		control(s, "Save", undefined),
+		control(s, "Cancel", () => closeEditor(s)),
+		failure(edit.error),
+		condition && control(s, condition["If-Match"] ? "Overwrite" : "Add again", () => save(condition)));
 }
 
-// focusButton moves the focus to a row's button after the focused editor was removed.
-function focusButton(label) {
-	[...document.querySelectorAll(".acts button")].find((button) => button.getAttribute("aria-label") === label)?.focus();
+// focusEditor also scrolls the editor's message into view.
+function focusEditor() {
+	const textarea = /** @type {HTMLTextAreaElement} */ (document.querySelector(".edit textarea"));
+	textarea?.focus();
+	textarea?.form.scrollIntoView({ block: "nearest" });
 }
 
+/**
+ * closeEditor discards the draft, and moves the focus to the button that has opened the editor.
+ * @param {CollectionClient} s
+ */
+function closeEditor(s) {
+	if (!s.busy) {
+		const row = document.querySelector(".editing");
+		s.closeEditor();
+		/** @type {HTMLElement} */ (row?.querySelector(".acts button"))?.focus();
+	}
+}
+
+/**
+ * @param {CollectionClient} s
+ * @param {Row} row
+ */
 function actions(s, row) {
-	const action = s.selected?.id === row.id && s.selected.action;
-	const edit = () => (action === "edit" ? s.deselect() : s.choose(row, "edit").then(() => document.querySelector(".edit textarea")?.focus()));
-	return [
-		s.kind !== "set" && h("button", { type: "button", key: "edit", "aria-label": `Edit ${text(row.key)}`, onclick: edit }, action === "edit" ? "Cancel" : "Edit"),
-		h("button", { type: "button", key: "delete", class: action === "delete" ? "sure" : null, "aria-label": `Delete ${text(row.key)}`, onclick: () => (action === "delete" ? s.remove(row) : s.choose(row, "delete")) }, action === "delete" ? "Confirm" : "Delete"),
+	const edit = async () => {
+		await act(s, async () => {
+			if (s.isDirty) {
+				throw new Error("Save or cancel this draft before you edit another value.");
+			}
+			await s.startEdit(row);
+		});
+		focusEditor();
+	};
+	const remove = () => confirm(s, {
+		seen: row,
+		question: (seen) => ({
+			title: s.single ? "Delete the value?" : [s.keyed ? "Delete " : "Delete position ", h("code", null, seen.id.slice(0, 200)), "?"],
+			text: `This deletes 1 ${s.kind === "map" ? "entry" : s.single ? "value" : "element"} of “${s.name}”, and cannot be undone.`, detail: inFull(seen.value),
+			action: "Delete", destructive: true,
+		}),
+		write: (seen) => s.remove(seen),
+	});
+	return s.edit?.row.id !== row.id && [
+		s.valued && control(s, "Edit", edit, { "aria-label": `Edit ${text(row.key)}` }),
+		control(s, "Delete", remove, { "aria-label": `Delete ${text(row.key)}` }),
 	];
 }

@@ -3,46 +3,71 @@
 import { h, render } from "./dom.js";
 
 /**
- * @typedef {object} Field
- * @property {string} label
- * @property {string} [value]
- * @property {string} [hint]
- * @property {(value: string) => string} [check] returns why a value is invalid, or ""
+ * @typedef {object} Question
+ * @property {unknown} title
+ * @property {unknown} text states the effect of the action
+ * @property {unknown} [detail] appears below the text
+ * @property {string} action the label of the button that confirms
+ * @property {boolean} [destructive]
+ * @property {{label: string, value: string, hint: string}} [field]
  */
 
-/**
- * ask opens the dialog. It resolves with the values of the fields, or with undefined if the user cancels.
- * @param {{title: unknown, text?: unknown, action: string, destructive?: boolean, fields?: Field[]}} question
- * @returns {Promise<string[] | undefined>}
- */
-export function ask({ title, text, action, destructive, fields = [] }) {
-	const dialog = document.getElementById("dialog");
-	return new Promise((resolve) => {
-		const submit = (event) => {
-			event.preventDefault();
-			const inputs = [...dialog.querySelectorAll("input")];
-			inputs.forEach((input, i) => input.setCustomValidity(fields[i].check?.(input.value) ?? ""));
-			if (event.target.reportValidity()) {
-				resolve(inputs.map((input) => input.value));
-				dismiss();
-			}
-		};
-		render(dialog); // discards the input of the previous question
-		render(dialog, h("form", { onsubmit: submit, novalidate: true },
-			h("h2", { id: "question" }, title),
-			text && h("p", null, text),
-			fields.map((field) => h("label", null, field.label,
-				h("input", { value: field.value, autocomplete: "off", spellcheck: "false" }),
-				field.hint && h("small", { class: "faint" }, field.hint))),
-			// Without fields, Cancel has the focus, so that a repeated Enter confirms nothing.
-			h("p", { class: "tools" }, h("button", { type: "button", onclick: dismiss }, "Cancel"), h("button", { class: destructive ? "danger" : "primary" }, action))));
-		dialog.onclose = () => dialog.open || resolve(undefined); // The event of the previous question may arrive late.
-		dialog.showModal();
-		dialog.querySelector("input")?.select();
-	});
+// element returns null after the session has ended.
+function element() {
+	return /** @type {HTMLDialogElement} */ (document.getElementById("dialog"));
 }
 
-// dismiss cancels the open question, if any.
+/**
+ * showQuestion opens the dialog, or updates it if it is open.
+ * @param {Question} question
+ * @param {object} state
+ * @param {boolean} state.busy disables the dialog
+ * @param {unknown} state.message
+ * @param {"input" | "button"} [state.focus] moves the focus to the field or to Cancel
+ * @param {() => void} state.oninput
+ * @param {(input: string | undefined) => void} state.onsubmit
+ */
+export function showQuestion({ title, text, detail, action, destructive, field }, { busy, message, focus, oninput, onsubmit }) {
+	const dialog = element();
+	const submit = (event) => {
+		event.preventDefault();
+		if (!busy) {
+			onsubmit(dialog.querySelector("input")?.value);
+		}
+	};
+	if (!dialog.open) {
+		render(dialog); // discards the input of the previous question
+	}
+	render(dialog, h("form", { onsubmit: submit },
+		h("h2", { id: "question" }, title),
+		field && h("label", null, field.label,
+			h("input", { value: field.value, readonly: busy, autocomplete: "off", spellcheck: "false", oninput }), h("small", { class: "faint" }, field.hint)),
+		h("div", { "aria-live": "polite" }, h("p", null, text), detail),
+		message,
+		h("p", { class: "tools", key: "tools" },
+			h("button", { type: "button", "aria-disabled": busy && "true", onclick: () => busy || dismiss() }, "Cancel"),
+			h("button", { class: destructive ? "danger" : "primary", "aria-disabled": busy && "true" }, action))));
+	dialog.oncancel = () => !busy; // A write that was sent cannot be canceled.
+	if (!dialog.open) {
+		dialog.showModal();
+	}
+	if (focus === "input") {
+		dialog.querySelector("input").select();
+	}
+	if (focus) {
+		dialog.querySelector(focus).focus();
+	}
+}
+
+export function isAsking() {
+	return Boolean(element()?.open);
+}
+
+// dismiss closes the dialog.
 export function dismiss() {
-	document.getElementById("dialog").close();
+	const dialog = element();
+	if (dialog) {
+		dialog.close();
+		render(dialog);
+	}
 }

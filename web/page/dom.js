@@ -24,7 +24,7 @@ function flat(children, out) {
 // render updates the children of parent to match the given virtual elements.
 export function render(parent, ...children) {
 	const next = flat(children, []);
-	const focused = document.activeElement;
+	const focused = /** @type {HTMLElement} */ (document.activeElement);
 	update(parent, parent.vnodes ?? [], next);
 	parent.vnodes = next;
 	if (focused !== document.activeElement && focused?.isConnected) {

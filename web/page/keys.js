@@ -1,8 +1,10 @@
 // Keyboard navigation: the arrow keys move between the rows of a table and between neighboring tiles.
 
 const items = "li > a, tr > td:first-child a";
+const controls = "button, input, textarea, [tabindex='0']";
 
 export function arrows(within) {
+	within.addEventListener("keydown", moveAmongControls);
 	within.addEventListener("keydown", (event) => {
 		const list = event.target.closest?.("[data-list]");
 		if (!list || event.altKey || event.ctrlKey || event.metaKey || !event.target.matches(items)) {
@@ -22,6 +24,39 @@ export function arrows(within) {
 			event.target.setAttribute("tabindex", "0"); // Tab returns to this item.
 		}
 	});
+}
+
+/**
+ * moveAmongControls handles the keys in a table whose rows have controls instead of links. The arrow keys stay in the
+ * column, and Tab leaves the table after the controls of one row.
+ * @param {KeyboardEvent & {target: HTMLElement}} event
+ */
+function moveAmongControls(event) {
+	const { target, key } = event;
+	const body = target.closest("tbody");
+	if (!body || event.altKey || event.ctrlKey || event.metaKey || !target.matches(controls) || target.matches(items)) {
+		return;
+	}
+	const controlsOf = (parent) => [...parent?.querySelectorAll(controls) ?? []];
+	const row = target.closest("tr");
+	if (key === "Tab") {
+		const all = controlsOf(body);
+		const next = all[all.indexOf(target) + (event.shiftKey ? -1 : 1)]?.closest("tr");
+		const staysInRow = next === row || (event.shiftKey ? row : next)?.matches(".detail");
+		if (!staysInRow) {
+			all.at(event.shiftKey ? 0 : -1).focus({ preventScroll: true }); // The browser continues from there.
+		}
+	} else if (!target.closest(".edit, .detail")) { // There, the keys move the caret or scroll.
+		const cell = target.closest("td");
+		const fromEnd = controlsOf(cell).indexOf(target) - controlsOf(cell).length; // Only some jobs have Retry before Delete.
+		const column = [...body.querySelectorAll("tr:not(.detail)")].map((/** @type {HTMLTableRowElement} */ other) =>
+			controlsOf(other.cells[cell.cellIndex]).at(fromEnd) ?? controlsOf(other)[0]).filter(Boolean);
+		const next = choose(["ArrowLeft", "ArrowRight"].includes(key) ? controlsOf(row) : column, target, key);
+		if (next) {
+			event.preventDefault();
+			next.focus();
+		}
+	}
 }
 
 function choose(all, from, key) {

@@ -2,16 +2,18 @@
 //
 // The client polls one page of items instead of subscribing to the tail, so a busy log cannot overload the browser.
 
-import { ApiClient, Pager, query } from "./api-client.js";
+import { ApiClient, Conflict, Pager, query } from "./api-client.js";
 import { count } from "./format.js";
 
 /**
  * @typedef {{offset: number, time?: string, value?: unknown, error?: string, trace?: {traceparent?: string}}} Item
  * @typedef {Item & {attempts: number, worker: string, last_error: string, traceback?: string, failed_at: string}} DeadLetter
  * @typedef {{kind: "cursors" | "workers", name: string, offset: number, lag: number, lag_ms: number,
- *     retention_used: number, lost: number, reader?: string, taken?: number, failed?: number, note?: string}} Consumer
+ *     retention_used: number, lost: number, reader?: string, taken?: number, failed?: number, dropped?: number, note?: string}} Consumer
  * @typedef {{oldest: number, next: number, bytes: number, oldest_time?: string, keep_bytes: number, keep_for_ms: number,
- *     keep_unread?: boolean, max_bytes?: number, cursors: object[], workers: object[]}} Info
+ *     keep_unread?: boolean, max_bytes?: number, cursors: Consumer[], workers: Consumer[]}} Info
+ * @typedef {{consumer: Consumer, to: number}} Move
+ * @typedef {{group: string, total: number, version: string}} Batch all dead letters of a worker group
  */
 
 const pageSize = 25;
@@ -29,6 +31,8 @@ export class LogClient extends ApiClient {
 	consumers = [];
 	/** @type {{group: string, pager: Pager, items?: DeadLetter[], opened?: string} | undefined} the open list */
 	deadLetters;
+	/** @type {string | undefined} the offset of the item whose details are shown */
+	opened;
 
 	/**
 	 * @param {string} kind
@@ -38,9 +42,10 @@ export class LogClient extends ApiClient {
 	constructor(kind, name, refresh) {
 		super(kind, name, refresh);
 		this.read();
-		this.allows("POST", "/cursors/a/seek").then((allowed) => {
-			this.writable = allowed;
-		});
+	}
+
+	async loadAccess() {
+		this.writable = await this.allows("POST", "/cursors/a/seek");
 	}
 
 	get following() {
@@ -49,22 +54,26 @@ export class LogClient extends ApiClient {
 
 	async load() {
 		const { view, deadLetters } = this;
-		/** @type {Info | undefined} */
-		const info = (await this.send("GET", ""))?.value;
-		if (!info) {
-			return undefined;
-		}
+		const info = await this.readInfo();
 		this.info = info; // It remains readable without a quorum, unlike the items.
-		this.consumers = ["cursors", "workers"].flatMap((kind) => info[kind].map((c) => ({ ...c, kind })));
+		this.consumers = consumersOf(info);
 		const from = Math.max(info.oldest, view.backward ? Math.min(view.offset, info.next) - pageSize : view.offset);
 		const to = Math.min(info.next, view.backward ? view.offset : from + pageSize);
 		const range = `${from} ${to}`;
 		const items = range === this.range ? this.items : await this.readItems(from, to, view.backward);
-		if (!items || !info.workers.some((w) => w.name === deadLetters?.group)) {
-			return items && { range, items };
+		if (!info.workers.some((w) => w.name === deadLetters?.group)) {
+			return { range, items };
 		}
-		const failed = await this.send("GET", failedPath(deadLetters.group) + query({ limit: pageSize, after: deadLetters.pager.after }));
-		return failed && { range, items, failed: failed.value };
+		const failed = await deadLetters.pager.read(async (after) => {
+			const { value } = await this.get(failedPath(deadLetters.group) + query({ limit: pageSize, after }));
+			return { rows: value.items, next: value.next };
+		});
+		return { range, items, failed: failed.rows };
+	}
+
+	/** @returns {Promise<Info>} */
+	async readInfo() {
+		return (await this.get("")).value;
 	}
 
 	accept({ range, items, failed }) {
@@ -72,8 +81,7 @@ export class LogClient extends ApiClient {
 		if (!failed) {
 			this.deadLetters = undefined;
 		} else if (this.deadLetters) {
-			this.deadLetters.items = failed.items;
-			this.deadLetters.pager.next = failed.next;
+			this.deadLetters.items = failed;
 		}
 		this.poll();
 	}
@@ -84,23 +92,23 @@ export class LogClient extends ApiClient {
 	 * @param {number} from
 	 * @param {number} to
 	 * @param {boolean} last
-	 * @returns {Promise<Item[] | undefined>}
+	 * @returns {Promise<Item[]>}
 	 */
 	async readItems(from, to, last) {
 		/** @type {Item[]} the previous response, if it ends at from */
 		let before = [];
 		while (from < to) {
-			const response = await this.send("GET", `/items${query({ from, to })}`);
-			if (response?.trimmed) {
-				from = Math.max(from + 1, response.trimmed.oldest);
+			const response = await this.get(`/items${query({ from, to })}`, isTrimmed);
+			if (!response.ok) {
+				from = Math.max(from + 1, response.value.oldest);
 				before = [];
-			} else if (last && response?.value.more) {
+			} else if (last && response.value.more) {
 				const { items } = response.value;
 				const end = items.at(-1).offset + 1;
 				from = Math.max(end, to - items.length);
 				before = from === end ? items : [];
 			} else {
-				return response && [...before, ...response.value.items];
+				return [...before, ...response.value.items];
 			}
 		}
 		return [];
@@ -122,17 +130,27 @@ export class LogClient extends ApiClient {
 	 * @param {string} position in the syntax of the HTTP API
 	 */
 	async goTo(position) {
-		let offset = Number(position);
-		if (Number.isNaN(offset)) {
-			const response = await this.send("GET", `/items${query({ from: position, limit: 1 })}`);
-			if (!response) {
-				return;
-			}
-			// The view reports removed items if it starts before the oldest one.
-			offset = response.trimmed ? response.trimmed.oldest - 1 : response.value.items[0]?.offset ?? parseInt(response.value.next);
+		try {
+			const { offset, trimmed } = await this.resolve(position);
+			this.newestFirst = false;
+			await this.show(trimmed ? offset - 1 : offset, false); // The view reports removed items if it starts before the oldest one.
+		} catch (error) {
+			this.outcome = error;
+			this.refresh();
 		}
-		this.newestFirst = false;
-		await this.show(offset, false);
+	}
+
+	/**
+	 * resolve returns the offset of a position. If the items at a time have been removed, it returns the oldest offset.
+	 * @param {string} position in the syntax of the HTTP API
+	 * @returns {Promise<{offset: number, trimmed?: boolean}>}
+	 */
+	async resolve(position) {
+		if (!Number.isNaN(Number(position))) {
+			return { offset: Number(position) };
+		}
+		const { ok, value } = await this.get(`/items${query({ from: position, limit: 1 })}`, isTrimmed);
+		return ok ? { offset: value.items[0]?.offset ?? parseInt(value.next) } : { offset: value.oldest, trimmed: true };
 	}
 
 	// start is the offset of the first item of the page, or where the page would be if it is empty.
@@ -172,25 +190,100 @@ export class LogClient extends ApiClient {
 	}
 
 	/**
-	 * @param {Consumer} consumer
-	 * @param {string} to a position in the syntax of the HTTP API
+	 * readConsumer returns the current state of a consumer and of the log.
+	 * @param {{kind: string, name: string}} consumer
 	 */
-	move({ kind, name }, to) {
-		return this.act("POST", `/${kind}/${encodeURIComponent(name)}/seek${query({ to })}`, () => `Moved “${name}”.`);
+	async readConsumer({ kind, name }) {
+		const info = await this.readInfo();
+		const consumer = consumersOf(info).find((c) => c.kind === kind && c.name === name);
+		if (!consumer) { // A move would create it again.
+			throw new Conflict(`The consumer “${name}” no longer exists.`);
+		}
+		return { info, consumer };
+	}
+
+	/**
+	 * planMove resolves a position, so that the user confirms an offset.
+	 * @param {Consumer} c
+	 * @param {string} position in the syntax of the HTTP API
+	 * @returns {Promise<Move>}
+	 */
+	async planMove(c, position) {
+		const { offset } = await this.resolve(position);
+		const { info, consumer } = await this.readConsumer(c);
+		if (offset < info.oldest || offset > info.next) {
+			throw new Error(`Enter an offset from ${info.oldest} to ${info.next}.`);
+		}
+		return { consumer, to: offset };
+	}
+
+	/**
+	 * move moves a consumer unless the effect differs from what the user has confirmed. A running consumer may have advanced
+	 * without passing the target, or it could never be moved.
+	 * @param {Move} move
+	 */
+	async move({ consumer: seen, to }) {
+		const { consumer: now } = await this.readConsumer(seen);
+		const mayBeRunning = now.kind === "workers" || Boolean(now.reader);
+		const hasPassedTarget = seen.offset < to && now.offset > to;
+		const hasAdvanced = mayBeRunning && now.offset > seen.offset && !hasPassedTarget;
+		if ((now.offset !== seen.offset && !hasAdvanced) || now.failed > seen.failed) {
+			const describe = (c) => `offset ${c.offset}${c.kind === "workers" ? `, ${count(c.failed, "dead letter")}` : ""}`;
+			throw new Conflict("The consumer has changed, so it was not moved.", [["Before", describe(seen)], ["Now", describe(now)]], { consumer: now, to });
+		}
+		await this.write("POST", `/${now.kind}/${encodeURIComponent(now.name)}/seek${query({ to })}`);
+		return `Moved “${now.name}” from offset ${now.offset} to ${to}.`;
 	}
 
 	/**
 	 * @param {string} group
-	 * @param {number} [offset] By default, all dead letters are retried.
+	 * @param {number} offset
 	 */
-	retry(group, offset) {
-		return this.act("POST", `${failedPath(group)}/retry${query({ offset })}`, (o) => `Retried ${count(o.value, "dead letter")}.`);
+	async retry(group, offset) {
+		if (!(await this.write("POST", `${failedPath(group)}/retry${query({ offset })}`)).ok) {
+			throw new Conflict(`The item at offset ${offset} is no longer a dead letter.`);
+		}
+		return "Retried 1 dead letter.";
 	}
 
-	/** @param {string} group */
-	purge(group) {
-		return this.act("POST", `${failedPath(group)}/purge`, (o) => `Purged ${count(o.value, "dead letter")}.`);
+	/**
+	 * readBatch reads what an action on all dead letters applies to.
+	 * @param {string} group
+	 * @returns {Promise<Batch>}
+	 */
+	async readBatch(group) {
+		const { items } = (await this.get(failedPath(group))).value;
+		const { failed, dropped } = (await this.readConsumer({ kind: "workers", name: group })).consumer;
+		return { group, total: failed, version: JSON.stringify([failed, dropped, items.map((item) => item.offset)]) };
 	}
+
+	/**
+	 * applyToBatch retries or purges all dead letters if they are still those that the user has confirmed.
+	 * @param {"retry" | "purge"} operation
+	 * @param {Batch} batch
+	 */
+	async applyToBatch(operation, { group, total, version }) {
+		const now = await this.readBatch(group);
+		if (now.version !== version) {
+			throw new Conflict("The dead letters have changed, so nothing was done. If they keep changing, stop the workers, or use “mosaik log”.",
+				[["Before", count(total, "dead letter")], ["Now", count(now.total, "dead letter")]], now);
+		}
+		const { value } = await this.write("POST", `${failedPath(group)}/${operation}`);
+		return `${operation === "retry" ? "Retried" : "Purged"} ${count(value, "dead letter")}.`;
+	}
+}
+
+/**
+ * @param {Info} info
+ * @returns {Consumer[]}
+ */
+function consumersOf(info) {
+	return ["cursors", "workers"].flatMap((kind) => info[kind].map((c) => ({ ...c, kind })));
+}
+
+/** @param {import("./api-client.js").Response} response */
+function isTrimmed({ status, value }) {
+	return status === 410 && value?.oldest;
 }
 
 /** @param {string} group */

@@ -1,13 +1,14 @@
 // The view of a log: its cursors and worker groups, their dead letters, and its items.
 
-import { ask } from "./dialog.js";
+import { act, confirm, control } from "./action.js";
+import { text } from "./api-client.js";
 import { h } from "./dom.js";
 import { count, exactTime, number, size, span } from "./format.js";
 import { emptyState, facts, mark, panel, table } from "./parts.js";
-import { checkPosition, parsePosition, positionHint } from "./position.js";
-import { actionsColumn, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+import { checkPosition, parsePosition, parseTarget, positionHint } from "./position.js";
+import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, timestamp } from "./rows.js";
 
-/** @import {Consumer, DeadLetter, Info, Item, LogClient} from "./log-client.js" */
+/** @import {Consumer, Info, Item, LogClient, Move} from "./log-client.js" */
 
 const retentionWarning = 0.75; // as status.RetentionWarning
 
@@ -15,7 +16,6 @@ const retentionWarning = 0.75; // as status.RetentionWarning
 export function logView(s) {
 	return {
 		heading: s.loaded && !s.writable && h("p", { class: "tools faint" }, "read only"),
-		top: outcome(s),
 		main: [s.info && consumersPanel(s), s.deadLetters && deadLettersPanel(s), itemsPanel(s)],
 		side: s.info && extentPanel(s.info),
 	};
@@ -29,7 +29,7 @@ function consumersPanel(s) {
 	/** @type {{title: unknown, class?: string, cell: (c: Consumer) => unknown, sort?: (c: Consumer) => string | number, down?: boolean}[]} */
 	const columns = [
 		{ title: "Name", cell: (c) => [mark(levelOf(c)), c.name], sort: (c) => c.name },
-		{ title: "Kind", class: "wide", cell: kindOf, sort: (c) => c.kind },
+		{ title: "Kind", class: "wide word", cell: kindOf, sort: (c) => c.kind },
 		{ title: "Offset", class: "num wide", cell: (c) => button(String(c.offset), () => s.goTo(String(c.offset)), { key: "offset", class: "link", "aria-label": `Show the items of ${c.name} from offset ${c.offset}` }), sort: (c) => c.offset },
 		{ title: "Lag", class: "num", cell: (c) => count(c.lag, "item"), sort: (c) => c.lag, down: true },
 		{ title: "Age", class: "num wide", cell: (c) => (c.lag > 0 ? span(c.lag_ms) : "–"), sort: (c) => c.lag_ms, down: true },
@@ -37,7 +37,7 @@ function consumersPanel(s) {
 		{ title: "State", class: "who", cell: (c) => stateOf(s, c) },
 	];
 	if (s.writable) {
-		columns.push(actionsColumn((c) => button("Move", () => move(s, c), { "aria-label": `Move ${c.name}` })));
+		columns.push(actionsColumn((c) => control(s, "Move", () => move(s, c), { "aria-label": `Move ${c.name}` })));
 	}
 	const rank = (c) => ["error", "warn", "ok"].indexOf(levelOf(c));
 	const rows = s.consumers.toSorted((a, b) => rank(a) - rank(b)).map((c) => ({ ...c, key: `${c.kind} ${c.name}` }));
@@ -73,29 +73,50 @@ function stateOf(s, c) {
  * @param {LogClient} s
  * @param {Consumer} c
  */
-async function move(s, c) {
-	const values = await ask({
-		title: [`Move the ${kindOf(c)} `, h("code", null, c.name), "?"],
-		text: `It is at offset ${c.offset}, and the next offset of the log is ${s.info.next}. Moving it forward skips items, and moving it back repeats them. ${
-			c.kind === "workers" ? "The group loses its claimed items and its dead letters." : "Its reader loses the lease."}`,
-		fields: [{ label: "New position", value: String(c.offset), hint: positionHint, check: checkPosition }],
-		action: "Move", destructive: true,
+function move(s, c) {
+	confirm(s, {
+		preview: (input) => s.planMove(c, parseTarget(input)),
+		question: (planned) => ({
+			title: [`Move the ${kindOf(c)} `, h("code", null, c.name), "?"],
+			field: { label: "New position", value: String(c.offset), hint: positionHint },
+			text: planned ? effectOf(planned) : `It is at offset ${c.offset}, and the next offset of the log is ${s.info.next}.`,
+			action: planned ? "Move" : "Preview", destructive: Boolean(planned),
+		}),
+		write: (planned) => s.move(planned),
 	});
-	if (values) {
-		await s.move(c, parsePosition(values[0]));
-	}
+}
+
+/** @param {Move} move */
+function effectOf({ consumer: c, to }) {
+	return `It moves from offset ${c.offset} to ${to}, and ${to < c.offset ? "repeats" : "skips"} ${count(Math.abs(to - c.offset), "item")}. ${
+		c.kind === "workers" ? `The group loses ${count(c.taken, "claimed item")} and ${count(c.failed, "dead letter")}.` : "Its reader loses the lease."}`;
+}
+
+/**
+ * @param {LogClient} s
+ * @param {string} group
+ * @param {"retry" | "purge"} operation
+ */
+function applyToAll(s, group, operation) {
+	const [action, effect] = operation === "retry" ? ["Retry", "Its workers process them again."] : ["Purge", "Their items are never processed. This cannot be undone."];
+	confirm(s, {
+		read: () => s.readBatch(group),
+		question: ({ total }) => ({
+			title: [`${action} all dead letters of `, h("code", null, group), "?"], text: `The group has ${count(total, "dead letter")}. ${effect}`, action, destructive: operation === "purge",
+		}),
+		write: (batch) => s.applyToBatch(operation, batch),
+	});
 }
 
 /** @param {LogClient} s */
 function deadLettersPanel(s) {
 	const list = s.deadLetters;
 	const total = s.consumers.find((c) => c.kind === "workers" && c.name === list.group)?.failed ?? 0;
-	const confirm = (action, text, destructive) => ask({ title: [`${action} all dead letters of `, h("code", null, list.group), "?"], text: `The group has ${count(total, "dead letter")}. ${text}`, action, destructive });
 	return h("section", { class: "panel", key: "dead letters", "aria-label": "Dead letters" },
 		h("header", null, h("h2", null, "Dead letters of ", h("code", null, list.group)), h("p", { class: "tools" },
 			s.writable && total > 0 && [
-				button("Retry all", async () => await confirm("Retry", "Its workers process them again.") && s.retry(list.group)),
-				button("Purge all", async () => await confirm("Purge", "Their items are never processed. This cannot be undone.", true) && s.purge(list.group)),
+				control(s, "Retry all", () => applyToAll(s, list.group, "retry")),
+				control(s, "Purge all", () => applyToAll(s, list.group, "purge")),
 			],
 			button("Close", () => s.showDeadLetters(undefined)))),
 		!list.items?.length ? emptyState(list.items ? "No dead letters." : "Loading…") : expandableTable({
@@ -106,12 +127,12 @@ function deadLettersPanel(s) {
 			},
 			columns: [
 				{ title: "Value", class: "fill wide", cell: valueOf },
-				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error ?? "") },
+				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error, text) },
 				{ title: "Attempts", class: "num wide", cell: (f) => number(f.attempts) },
 				{ title: "Failed", class: "num wide", cell: (f) => timestamp(f.failed_at) },
-				s.writable && actionsColumn((f) => button("Retry", () => s.retry(list.group, f.offset), { "aria-label": `Retry ${f.offset}` })),
+				s.writable && actionsColumn((f) => control(s, "Retry", () => act(s, () => s.retry(list.group, f.offset)), { "aria-label": `Retry ${f.offset}` })),
 			],
-			details: (f) => [["Last error", inFull(f.last_error)], ["Traceback", inFull(f.traceback)], ["Failed", exactTime(f.failed_at)], ["Attempts", f.attempts], ["Worker", f.worker], ...detailsOf(f)],
+			details: (f) => [["Last error", inFull(f.last_error, text)], ["Traceback", inFull(f.traceback, text)], ["Failed", exactTime(f.failed_at)], ["Attempts", f.attempts], ["Worker", f.worker], ...detailsOf(f)],
 		}),
 		pages(s, list.pager));
 }
@@ -146,7 +167,7 @@ function itemsPanel(s) {
 				h("button", null, "Go"),
 				button("Oldest", () => s.goTo("oldest")),
 				button("Follow", () => (s.following ? s.stopFollowing() : s.follow()), { "aria-pressed": String(s.following) }))),
-		alert(s.error),
+		failure(s.error),
 		s.loaded ? items(s) : !s.error && emptyState("Loading…"));
 }
 
@@ -162,8 +183,8 @@ function items(s) {
 			columns: [{ title: "Time", class: "num", cell: (item) => timestamp(item.time) }, { title: "Value", class: "fill", cell: valueOf }],
 		}),
 		h("p", { class: "pages" },
-			s.start > oldest && button("← Older", () => s.show(s.start, true)),
-			!s.following && s.end < next && button("Newer →", () => s.show(s.end, false))),
+			s.start > oldest && pageButton("← Older", () => s.show(s.start, true)),
+			!s.following && s.end < next && pageButton("Newer →", () => s.show(s.end, false))),
 	];
 }
 

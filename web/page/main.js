@@ -139,7 +139,7 @@ function updateIcon() {
 
 function navigate() {
 	const before = route.join("/");
-	route = location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map((part) => {
+	route = location.hash.replace(/^#\/?|\?.*/g, "").split("/").filter(Boolean).map((part) => {
 		try {
 			return decodeURIComponent(part);
 		} catch {

@@ -1,5 +1,7 @@
 // Parses a position in a log as the user types it.
 
+import { exactTime } from "./format.js";
+
 export const positionHint = "An offset, a local time such as 14:30 or 2026-01-02 14:30, “oldest” or “next”";
 
 /**
@@ -33,4 +35,20 @@ export function parsePosition(typed) {
  */
 export function checkPosition(typed) {
 	return parsePosition(typed) ? "" : `Enter a position. ${positionHint}.`;
+}
+
+/**
+ * parseTarget is like parsePosition for the target of a move, and throws an error if the text is none.
+ * @param {string} typed
+ */
+export function parseTarget(typed) {
+	const position = parsePosition(typed);
+	if (!position) {
+		throw new Error(checkPosition(typed));
+	}
+	// A time without a date, such as 23:59, often means yesterday. The move would skip all items instead.
+	if (position.includes("T") && Date.parse(position) > Date.now()) {
+		throw new Error(`${exactTime(position).slice(0, 19)} is in the future. Add the date, or enter “next” to skip all items.`);
+	}
+	return position;
 }

@@ -2,12 +2,13 @@
 //
 // The client polls, because the event stream of a queue starts with all its entries and omits the states of the jobs.
 
-import { ApiClient, Pager, query, text } from "./api-client.js";
+import { ApiClient, Conflict, Pager, literal, query, text } from "./api-client.js";
 import { count } from "./format.js";
 
 /**
  * @typedef {{key: unknown, state: string, value?: unknown, priority?: unknown, attempts?: number, worker?: string,
- *     until?: string, enqueued?: string, last_error?: string, traceback?: string, failed_at?: string, finished_at?: string, result?: unknown}} Job
+ *     until?: string, enqueued?: string, last_error?: string, traceback?: string, failed_at?: string, finished_at?: string, result?: unknown,
+ *     etag?: string}} Job
  * @typedef {{managed: boolean, ready: number, delayed: number, taken: number, failed: number, oldest_ready_ms: number,
  *     completed: number, failed_attempts: number, dropped?: number, paused?: boolean, results?: number}} Stats
  * @typedef {{name: string, cron?: string, time_zone?: string, every?: string, job: {value: unknown}, paused?: boolean,
@@ -16,15 +17,38 @@ import { count } from "./format.js";
 
 const pageSize = 50;
 const maxSamples = 90; // per rate
+const maxListed = 10000; // the server's largest page
+const maxLookups = 5; // For more jobs, one listing is faster than two requests per job.
+
+export const states = { "": "All", ready: "Ready", delayed: "Delayed", taken: "Taken", failed: "Failed", completed: "Completed" };
+
+// The verb of the report, the method and path for one job, and the path for several jobs. The route for one job leaves
+// the format of the queue unchanged.
+const operations = {
+	retry: { verb: "Retried", method: "POST", path: "/retry", bulk: "/jobs/bulk/retry" },
+	delete: { verb: "Deleted", method: "DELETE", path: "", bulk: "/jobs/bulk/delete" },
+	purge: { verb: "Purged", method: "DELETE", path: "", bulk: "/jobs/bulk/delete" },
+};
+
+/** @typedef {{state: string, stats: Stats, total: number, jobs?: Job[]}} Batch all jobs in a state; jobs is set if they could be listed */
 
 export class QueueClient extends ApiClient {
-	state = ""; // of the listed jobs; empty for all jobs that are not completed
+	state = stateInURL(); // of the listed jobs; empty for all jobs that are not completed
 	key = ""; // of the one job that the user has searched for
 	pager = new Pager();
+	mayEnqueue = false;
 	/** @type {Job[] | undefined} undefined while another listing loads */
 	jobs;
-	/** @type {Map<string, string>} the states of the selected jobs, by the text of their keys */
+	/** @type {Map<string, Job>} the selected jobs of all pages, by the text of their keys */
 	selected = new Map();
+	/** @type {Stats} */
+	stats;
+	/** @type {Record<string, any>} */
+	policy;
+	/** @type {string | undefined} the key of the job whose details are shown */
+	opened;
+	/** @type {Error | undefined} */
+	scheduleError;
 	/** @type {Schedule[]} */
 	schedules = [];
 	/** @type {{completed: number[], failed_attempts: number[]}} per second, oldest first */
@@ -38,82 +62,106 @@ export class QueueClient extends ApiClient {
 	constructor(kind, name, refresh) {
 		super(kind, name, refresh);
 		this.read();
-		Promise.all([this.allows("POST", "/clear"), this.allows("POST", "")]).then(([writable, mayEnqueue]) => Object.assign(this, { writable, mayEnqueue }));
+	}
+
+	async loadAccess() {
+		[this.writable, this.mayEnqueue] = await Promise.all([this.allows("POST", "/clear"), this.allows("POST", "")]);
+	}
+
+	onNavigate() {
+		if (stateInURL() !== this.state) {
+			this.list({ state: stateInURL() });
+		}
 	}
 
 	async load() {
-		const stats = await this.send("GET", "/jobs/stats");
-		const [page, policy, schedules] = stats ? await Promise.all([
-			this.readJobs(stats.value), this.send("GET", "/jobs/policy"), this.send("GET", "/jobs/schedules", { errorField: "scheduleError" }),
-		]) : [];
-		return page && policy && { page, stats: stats.value, policy: policy.value, schedules: schedules?.value.schedules };
+		const stats = await this.readStats();
+		const [jobs, policy, schedules] = await Promise.all([this.readJobs(stats), this.get("/jobs/policy"), this.readSchedules().catch((error) => error)]);
+		return { jobs, stats, policy: policy.value, schedules };
+	}
+
+	/** @returns {Promise<Stats>} */
+	async readStats() {
+		return (await this.get("/jobs/stats")).value;
+	}
+
+	/** @returns {Promise<Schedule[]>} */
+	async readSchedules() {
+		return (await this.get("/jobs/schedules")).value.schedules;
 	}
 
 	/**
 	 * @param {Stats} stats
-	 * @returns {Promise<{entries: Job[], next?: string, cursor?: string} | undefined>}
+	 * @returns {Promise<Job[]>}
 	 */
 	async readJobs(stats) {
-		const page = { limit: pageSize, after: this.pager.after };
-		if (this.key) {
-			return this.find(this.key);
+		const { key, state } = this;
+		if (key) {
+			return [await this.find(key)].filter(Boolean);
 		}
-		if (countOf(stats, this.state) === 0) { // The member would scan the whole queue.
-			return { entries: [] };
-		}
-		const response = await this.send("GET", this.state === "completed" ? `/jobs/completed${query(page)}` : query({ ...page, state: this.state }));
-		if (response?.aborted && page.after) { // The cursor would fail on every reload.
-			this.pager = new Pager();
-			this.notice = "The queue was restored or merged, so the listing starts again.";
-			return this.readJobs(stats);
-		}
-		return response?.value;
+		const page = await this.pager.read(async (after) => {
+			if (countOf(stats, state) === 0) { // The member would scan the whole queue.
+				return { rows: [] };
+			}
+			const rest = state === "completed" ? `/jobs/completed${query({ limit: pageSize, after })}` : query({ limit: pageSize, after, state });
+			const { ok, value } = await this.get(rest, (response) => after && response.value?.code === "aborted");
+			if (!ok) { // The cursor would fail on every reload.
+				this.outcome = "The queue was restored or merged, so the listing starts again.";
+			}
+			return { rows: value.entries ?? [], next: value.cursor ?? value.next };
+		});
+		return page.rows;
 	}
 
-	/** @param {string} key */
+	/**
+	 * @param {string} key
+	 * @returns {Promise<Job | undefined>}
+	 */
 	async find(key) {
-		const status = (await this.send("GET", `/status${query({ key })}`))?.value;
-		if (!status || status.state === "unknown") {
-			return status && { entries: [] };
+		const status = (await this.get(`/status${at(key)}`)).value;
+		if (status.state === "unknown") {
+			return undefined;
 		}
-		const payload = status.state === "completed" ? {} : await this.send("GET", query({ key }));
-		return payload && { entries: [{ ...status, value: payload.value }] };
+		const payload = status.state === "completed" ? undefined : await this.lookUp(at(key));
+		return { ...status, value: payload?.value, etag: payload?.etag };
 	}
 
-	accept({ page, stats, policy, schedules }) {
+	accept({ jobs, stats, policy, schedules }) {
 		this.recordRates(stats);
-		Object.assign(this, { stats, policy, jobs: page.entries });
-		if (schedules) {
-			Object.assign(this, { schedules, scheduleError: undefined });
-		}
-		// A job that has changed its state is no longer what the user has selected.
-		this.selected = new Map(this.jobs.map((job) => [text(job.key), job.state]).filter(([id, state]) => this.selected.get(id) === state));
-		this.pager.next = page.cursor ?? page.next;
-		if (this.jobs.length === 0 && this.pager.before.length > 0) {
-			this.pager.back();
-			this.scheduleRead(0);
+		Object.assign(this, { stats, policy, jobs }, schedules instanceof Error ? { scheduleError: schedules } : { schedules, scheduleError: undefined });
+		for (const job of this.jobs) { // A job that has changed is no longer what the user has selected.
+			if (!isSame(job, this.selected.get(text(job.key)))) {
+				this.selected.delete(text(job.key));
+			}
 		}
 		this.poll();
 	}
 
 	/** @param {Stats} stats */
 	recordRates(stats) {
-		const at = performance.now();
-		const seconds = (at - this.sample?.at) / 1000;
+		const now = performance.now();
+		const seconds = (now - this.sample?.at) / 1000;
 		if (seconds < 0.8) {
 			return;
 		}
 		for (const [total, rates] of this.sample ? Object.entries(this.rates) : []) {
 			this.rates[total] = [...rates, Math.max(0, stats[total] - this.sample.stats[total]) / seconds].slice(-maxSamples);
 		}
-		this.sample = { at, stats };
+		this.sample = { at: now, stats };
 	}
 
 	/** @param {{state?: string, key?: string}} choice of the jobs to list */
-	list({ state = "", key = "" }) {
+	list({ state = this.state, key = "" }) {
+		history.replaceState(null, "", location.hash.split("?")[0] + (state && query({ state }))); // A reload keeps the state.
 		Object.assign(this, { state, key, pager: new Pager(), jobs: undefined, selected: new Map(), opened: key || undefined });
 		this.refresh();
 		this.read();
+	}
+
+	// restart returns to the first page, and keeps the selection.
+	restart() {
+		this.pager = new Pager();
+		return this.read();
 	}
 
 	/**
@@ -123,7 +171,7 @@ export class QueueClient extends ApiClient {
 	select(jobs, selected) {
 		for (const job of jobs) {
 			if (selected) {
-				this.selected.set(text(job.key), job.state);
+				this.selected.set(text(job.key), job);
 			} else {
 				this.selected.delete(text(job.key));
 			}
@@ -131,76 +179,130 @@ export class QueueClient extends ApiClient {
 		this.refresh();
 	}
 
-	/** @param {Job[]} jobs that are failed or delayed */
-	retry(jobs) {
-		return this.actOn(jobs, "Retried", ["POST", "/retry"], "/jobs/bulk/retry");
+	/**
+	 * readBatch reads what an action on all jobs in a state applies to.
+	 * @param {string} state is empty for all jobs that are not completed
+	 * @returns {Promise<Batch>}
+	 */
+	async readBatch(state) {
+		const stats = await this.readStats();
+		const total = countOf(stats, state);
+		// Results cannot be deleted by key.
+		const page = state !== "completed" && total <= maxListed ? (await this.get(query({ limit: maxListed, state }))).value : undefined;
+		return page && !page.next ? { state, stats, total: page.entries.length, jobs: page.entries } : { state, stats, total };
 	}
 
 	/**
-	 * remove deletes jobs, except those that have changed since the user was asked.
+	 * applyTo applies an operation to those jobs that are still as the user has seen them.
+	 * @param {keyof typeof operations} operation
 	 * @param {Job[]} jobs
 	 */
-	async remove(jobs) {
-		const current = await this.load();
-		if (!current) {
-			this.notice = "No job was deleted, because the queue cannot be read.";
-			return this.refresh();
+	async applyTo(operation, jobs) {
+		const { verb, method, path, bulk } = operations[operation];
+		const listed = jobs.length > maxLookups && (await this.readBatch(this.state)).jobs;
+		const current = listed || await Promise.all(jobs.map((job) => this.find(text(job.key))));
+		const byKey = new Map(current.filter(Boolean).map((job) => [text(job.key), job]));
+		const { unchanged = [], changed = [] } = Object.groupBy(jobs, (job) => (isSame(job, byKey.get(text(job.key))) ? "unchanged" : "changed"));
+		let applied = 0;
+		if (unchanged.length === 1) {
+			const key = text(unchanged[0].key);
+			const { etag } = byKey.get(key);
+			applied = (await this.write(method, path + at(key), undefined, method === "DELETE" && etag ? { "If-Match": etag } : {}))?.ok ? 1 : 0;
+		} else if (unchanged.length > 1) {
+			applied = (await this.write("POST", bulk, JSON.stringify({ keys: unchanged.map((job) => job.key) }))).value;
 		}
-		const listed = new Set(current.page.entries.map((job) => JSON.stringify([job.key, job.state, job.enqueued])));
-		const unchanged = jobs.filter((job) => listed.has(JSON.stringify([job.key, job.state, job.enqueued])));
-		return this.actOn(unchanged, "Deleted", ["DELETE", ""], "/jobs/bulk/delete", jobs.length);
+		jobs.forEach((job) => this.selected.delete(text(job.key)));
+		if (applied === jobs.length) {
+			return `${verb} ${count(applied, "job")}.`;
+		}
+		const example = jobs.length === 1 ? jobs[0] : changed[0];
+		const versions = example && await this.compare(example).catch(() => undefined); // The report matters more.
+		const others = jobs.length - applied;
+		throw new Conflict(`${verb} ${applied} of ${count(jobs.length, "job")}. ${count(others, "job")} ${others === 1 ? "has" : "have"} changed in the meantime.`, versions);
 	}
 
 	/**
-	 * actOn applies an action to jobs. The route for one job leaves the format of the queue unchanged.
-	 * @param {Job[]} jobs
-	 * @param {string} verb for the report
-	 * @param {[string, string]} single the method and path for one job
-	 * @param {string} bulk the path for several jobs
-	 * @param {number} wanted the number of jobs that the user has chosen
+	 * @param {Job} job
+	 * @returns {Promise<[string, string][]>}
 	 */
-	async actOn(jobs, verb, [method, path], bulk, wanted = jobs.length) {
-		const report = (n) => (n === wanted ? `${verb} ${count(n, "job")}.` : `${verb} ${n} of ${count(wanted, "job")}. The others have changed in the meantime.`);
-		if (jobs.length === 0) {
-			this.report = report(0);
-			this.refresh();
-		} else if (jobs.length === 1) {
-			await this.act(method, `${path}?${new URLSearchParams({ key: text(jobs[0].key) })}`, (o) => report(Number(o.ok)));
-		} else {
-			await this.act("POST", bulk, (o) => report(o.value), JSON.stringify({ keys: jobs.map((job) => job.key) }));
+	async compare(job) {
+		const describe = (x) => `${text(job.key)}: ${x ? `${x.state} ${literal(x.value)}` : "not in the queue"}`;
+		return [["Before", describe(job)], ["Now", describe(await this.find(text(job.key)))]];
+	}
+
+	/**
+	 * applyToBatch applies an operation to the listed jobs of a batch, so that it spares those that have arrived since.
+	 * If the jobs could not be listed, their number must be unchanged.
+	 * @param {"retry" | "purge"} operation
+	 * @param {Batch} batch
+	 */
+	async applyToBatch(operation, { state, stats, total, jobs }) {
+		if (jobs) {
+			return this.applyTo(operation, jobs);
 		}
-	}
-
-	/** @param {string} state failed or delayed */
-	retryAll(state) {
-		return this.act("POST", `/jobs/${state}/retry`, (o) => `Retried ${count(o.value, "job")}.`);
-	}
-
-	/** @param {string} state is empty for all jobs that are not completed */
-	purge(state) {
-		return this.act("POST", state ? `/jobs/${state}/purge` : "/clear", (o) => `Purged ${count(o.value, "job")}.`);
+		const now = await this.readBatch(state);
+		// With a limit on results or dead letters, new ones replace old ones, and the number stays the same.
+		const arrivals = { completed: "completed", failed: "dropped" }[state];
+		if (now.total !== total || now.stats[arrivals] !== stats[arrivals]) {
+			throw new Conflict("The jobs have changed, so nothing was done. If they keep changing, pause the queue and its producers, or use “mosaik queue”.",
+				[["Before", count(total, "job")], ["Now", count(now.total, "job")]], now);
+		}
+		const { value } = await this.write("POST", state ? `/jobs/${state}/${operation}` : "/clear");
+		return `${operations[operation].verb} ${count(value, "job")}.`;
 	}
 
 	/** @param {boolean} paused */
-	setPaused(paused) {
-		return this.act("POST", paused ? "/jobs/pause" : "/jobs/resume", () => (paused ? "Paused the queue." : "Resumed the queue."));
+	async setPaused(paused) {
+		await this.write("POST", paused ? "/jobs/pause" : "/jobs/resume");
+		return paused ? "Paused the queue." : "Resumed the queue.";
 	}
 
 	/** @param {string} value */
-	enqueue(value) {
-		return this.act("POST", "", (o) => `Enqueued the job ${o.key}.`, value);
+	async enqueue(value) {
+		return `Enqueued the job ${(await this.write("POST", "", value)).key}.`;
 	}
 
 	/**
-	 * @param {string} name
+	 * changeSchedule changes a schedule if it still has the definition that the user has seen.
+	 * @param {Schedule} seen
 	 * @param {"pause" | "resume" | "delete"} action
 	 */
-	changeSchedule(name, action) {
-		const path = `/jobs/schedules/${encodeURIComponent(name)}`;
-		const verb = { pause: "Paused", resume: "Resumed", delete: "Deleted" }[action];
-		const report = (o) => (o.ok ? `${verb} the schedule “${name}”.` : `The schedule “${name}” no longer exists.`);
-		return action === "delete" ? this.act("DELETE", path, report) : this.act("POST", `${path}/${action}`, report);
+	async changeSchedule(seen, action) {
+		const now = (await this.readSchedules()).find(({ name }) => name === seen.name);
+		const [before, after] = [seen, now ?? seen].map(({ cron, time_zone, every, job }) => ({ cron, time_zone, every, job }));
+		if (JSON.stringify(before) !== JSON.stringify(after)) {
+			throw new Conflict("The schedule has changed, so nothing was done.", [["Before", before], ["Now", after]], now);
+		}
+		const path = `/jobs/schedules/${encodeURIComponent(seen.name)}`;
+		if (!now || !(await (action === "delete" ? this.write("DELETE", path) : this.write("POST", `${path}/${action}`))).ok) {
+			throw new Conflict(`The schedule “${seen.name}” no longer exists.`);
+		}
+		return `${{ pause: "Paused", resume: "Resumed", delete: "Deleted" }[action]} the schedule “${seen.name}”.`;
 	}
+}
+
+// stateInURL returns the state that a URL such as #/collections/queue/mails?state=failed selects.
+function stateInURL() {
+	const state = new URLSearchParams(location.hash.split("?")[1]).get("state");
+	return Object.hasOwn(states, state) ? state : "";
+}
+
+/**
+ * at returns the query that selects a job. Unlike query, it keeps an empty key.
+ * @param {string} key
+ */
+function at(key) {
+	return `?${new URLSearchParams({ key })}`;
+}
+
+/**
+ * isSame reports whether two reads of a key have returned the same job in the same state. Only listings have the time of
+ * the enqueue.
+ * @param {Job} a
+ * @param {Job | undefined} b
+ */
+function isSame(a, b) {
+	return a.state === b?.state && JSON.stringify(a.value) === JSON.stringify(b.value) && (!a.enqueued || !b.enqueued || a.enqueued === b.enqueued);
 }
 
 /**

@@ -1,16 +1,15 @@
 // The job console: the jobs of a queue by state, its schedules, and its throughput.
 
+import { act, addForm, confirm, control } from "./action.js";
 import { text } from "./api-client.js";
-import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { count, exactTime, number, rate, short, span, time } from "./format.js";
 import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
-import { countOf } from "./queue-client.js";
-import { actionsColumn, addForm, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+import { countOf, states } from "./queue-client.js";
+import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, timestamp } from "./rows.js";
 
 /** @import {Job, QueueClient, Schedule} from "./queue-client.js" */
 
-const states = { "": "All", ready: "Ready", delayed: "Delayed", taken: "Taken", failed: "Failed", completed: "Completed" };
 const retryable = ["failed", "delayed"];
 
 /**
@@ -20,28 +19,31 @@ const retryable = ["failed", "delayed"];
  */
 export function queueView(s, group, now) {
 	if (!s.loaded) {
-		return { main: panel("Jobs", alert(s.error) || emptyState("Loading…")) };
+		return { main: panel("Jobs", failure(s.error) || emptyState("Loading…")) };
 	}
 	return {
 		heading: [s.stats.paused && h("span", { class: "badge" }, "paused"), h("p", { class: "tools" }, s.writable ? pauseButton(s) : h("span", { class: "faint" }, "read only"))],
-		top: [outcome(s), stateTabs(s)],
+		top: stateTabs(s),
 		main: jobsPanel(s, now),
 		side: [
-			(s.schedules.length > 0 || s.scheduleError) && panel("Schedules", alert(s.scheduleError), h("ul", { class: "schedules" }, s.schedules.map((x) => schedule(s, x, now)))),
+			(s.schedules.length > 0 || s.scheduleError) && panel("Schedules", failure(s.scheduleError), h("ul", { class: "schedules" }, s.schedules.map((x) => schedule(s, x, now)))),
 			activityPanel(s, group.collection.jobs),
 			policyPanel(s),
-			s.mayEnqueue && panel("Enqueue a job", addForm({ value: "Payload", action: "Enqueue" }, (_, value) => s.enqueue(value))),
+			s.mayEnqueue && panel("Enqueue a job", addForm(s, { value: "Payload", action: "Enqueue" }, (_, value) => s.enqueue(value))),
 		],
 	};
 }
 
 /** @param {QueueClient} s */
 function pauseButton(s) {
-	const pause = async () => await ask({
-		title: ["Pause the queue ", h("code", null, s.name), "?"], action: "Pause",
-		text: "Workers get no further jobs until you resume it. Running jobs continue, and producers and schedules still add jobs.",
-	}) && s.setPaused(true);
-	return s.stats.paused ? button("Resume queue", () => s.setPaused(false), { key: "pause", class: "primary" }) : button("Pause queue", pause, { key: "pause" });
+	const pause = () => confirm(s, {
+		question: () => ({
+			title: ["Pause the queue ", h("code", null, s.name), "?"], action: "Pause",
+			text: "Workers get no further jobs until you resume it. Running jobs continue, and producers and schedules still add jobs.",
+		}),
+		write: () => s.setPaused(true),
+	});
+	return s.stats.paused ? control(s, "Resume queue", () => act(s, () => s.setPaused(false)), { key: "pause", class: "primary" }) : control(s, "Pause queue", pause, { key: "pause" });
 }
 
 /** @param {QueueClient} s */
@@ -65,9 +67,11 @@ function jobsPanel(s, now) {
 	return h("section", { class: "panel", key: "jobs", "aria-label": "Jobs" },
 		h("header", null, h("h2", null, s.key ? "Job" : `${states[s.state]} jobs`), h("div", { class: "tools" }, s.writable && bulkActions(s),
 			h("form", { key: "search", onsubmit: search }, h("input", { name: "key", type: "search", value: s.key, placeholder: "Find a key", "aria-label": "Find the job with this key", autocomplete: "off" })))),
-		alert(s.error),
+		failure(s.error),
 		s.jobs?.length > 0 ? jobTable(s, now) : emptyState(s.jobs ? whyEmpty(s) : !s.error && "Loading…"),
-		pages(s, s.pager));
+		pages(s, s.pager),
+		s.pager.before.length > 0 && h("p", { class: "nothing" }, "Jobs that have arrived or changed their state since the first page may be missing. ",
+			pageButton("Start again", () => s.restart())));
 }
 
 /** @param {QueueClient} s */
@@ -86,40 +90,56 @@ function whyEmpty(s) {
  * @param {QueueClient} s
  */
 function bulkActions(s) {
-	const chosen = s.jobs?.filter((job) => s.selected.has(text(job.key))) ?? [];
+	const chosen = [...s.selected.values()];
 	if (chosen.length > 0) {
 		const waiting = chosen.filter((job) => retryable.includes(job.state));
 		return [
-			waiting.length > 0 && button(`Retry ${number(waiting.length)}`, () => s.retry(waiting)),
-			button(`Delete ${number(chosen.length)}`, () => remove(s, chosen)),
+			waiting.length > 0 && control(s, `Retry ${number(waiting.length)}`, () => act(s, () => s.applyTo("retry", waiting))),
+			control(s, `Delete ${number(chosen.length)}`, () => remove(s, chosen)),
+			button("Deselect", () => s.select(chosen, false)),
 		];
 	}
 	const { state } = s;
-	const total = s.key ? 0 : countOf(s.stats, state);
-	const confirm = (action, effect, destructive) => ask({
-		title: [`${action} all ${state ? `${state} ` : ""}jobs of `, h("code", null, s.name), "?"], action, destructive,
-		text: `The queue has ${count(total, `${state} job`.trim())}, on all pages together. ${effect}`,
-	});
-	const purged = { "": "Running jobs are canceled, and no job runs.", completed: "Their results are deleted." }[state] ?? "They never run.";
-	return total > 0 && [
-		retryable.includes(state) && button("Retry all", async () => await confirm("Retry", "They become ready now, and their attempts are reset.") && s.retryAll(state)),
-		state !== "taken" && button("Purge all", async () => await confirm("Purge", `${purged} This cannot be undone.`, true) && s.purge(state)),
+	return !s.key && countOf(s.stats, state) > 0 && [
+		retryable.includes(state) && control(s, "Retry all", () => applyToAll(s, state, "retry")),
+		state !== "taken" && control(s, "Purge all", () => applyToAll(s, state, "purge")),
 	];
+}
+
+/**
+ * @param {QueueClient} s
+ * @param {string} state
+ * @param {"retry" | "purge"} operation
+ */
+function applyToAll(s, state, operation) {
+	const action = operation === "retry" ? "Retry" : "Purge";
+	const purged = { "": "Running jobs are canceled, and no job runs.", completed: "Their results are deleted." }[state] ?? "They never run.";
+	const effect = operation === "retry" ? "They become ready now, and their attempts are reset." : `${purged} This cannot be undone.`;
+	confirm(s, {
+		read: () => s.readBatch(state),
+		question: ({ total, stats }) => ({
+			title: [`${action} all ${state ? `${state} ` : ""}jobs of `, h("code", null, s.name), "?"], action, destructive: operation === "purge",
+			text: `The queue has ${count(total, `${state} job`.trim())}${state ? ", on all pages together" : `: ${
+				["ready", "delayed", "taken", "failed"].map((x) => `${number(stats[x])} ${x}`).join(", ")}`}. ${effect}`,
+		}),
+		write: (batch) => s.applyToBatch(operation, batch),
+	});
 }
 
 /**
  * @param {QueueClient} s
  * @param {Job[]} jobs
  */
-async function remove(s, jobs) {
-	const confirmed = await ask({
-		title: jobs.length === 1 ? ["Delete the job ", h("code", null, text(jobs[0].key).slice(0, 200)), "?"] : `Delete ${count(jobs.length, "job")}?`,
-		text: `${jobs.some((job) => job.state === "taken") ? "Deleting a running job cancels its handler. " : ""}This cannot be undone.`,
-		action: "Delete", destructive: true,
+function remove(s, jobs) {
+	const running = jobs.filter((job) => job.state === "taken").length;
+	confirm(s, {
+		question: () => ({
+			title: jobs.length === 1 ? ["Delete the job ", h("code", null, text(jobs[0].key).slice(0, 200)), "?"] : `Delete ${count(jobs.length, "job")}?`,
+			text: `This deletes ${count(jobs.length, "job")}${running > 0 ? ` and cancels ${count(running, "running handler")}` : ""}. It cannot be undone.`,
+			action: "Delete", destructive: true,
+		}),
+		write: () => s.applyTo("delete", jobs),
 	});
-	if (confirmed) {
-		await s.remove(jobs);
-	}
 }
 
 /**
@@ -141,12 +161,12 @@ function jobTable(s, now) {
 		first: editable && { title: checkbox("Select all jobs on this page", s.jobs), class: "check", cell: (job) => checkbox(`Select ${text(job.key)}`, [job]) },
 		columns: [
 			{ title: completed ? "Result" : "Payload", class: "fill wide", cell: (job) => (!completed ? preview(job.value) : job.result !== undefined && preview(job.result)) },
-			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
+			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error, text))] },
 			{ title: "Attempts", class: "num wide", cell: (job) => number(job.attempts) },
 			!completed && { title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
 			editable && actionsColumn((job) => [
-				retryable.includes(job.state) && button("Retry", () => s.retry([job]), { "aria-label": `Retry ${text(job.key)}` }),
-				button("Delete", () => remove(s, [job]), { "aria-label": `Delete ${text(job.key)}` }),
+				retryable.includes(job.state) && control(s, "Retry", () => act(s, () => s.applyTo("retry", [job])), { "aria-label": `Retry ${text(job.key)}` }),
+				control(s, "Delete", () => remove(s, [job]), { "aria-label": `Delete ${text(job.key)}` }),
 			]),
 		],
 	});
@@ -176,17 +196,19 @@ function stateOf(job, now) {
  * @returns {[string, unknown][]}
  */
 function detailsOf(job) {
-	const times = [["Enqueued", job.enqueued], [job.state === "taken" ? "Lease expires" : "Ready at", job.until], ["Finished", job.failed_at ?? job.finished_at]];
+	const exact = (at) => at && exactTime(at);
 	return [
 		["Key", h("code", { class: "value" }, text(job.key))],
 		["Payload", inFull(job.value)],
 		["Result", inFull(job.result)],
-		["Last error", inFull(job.last_error)],
-		["Traceback", inFull(job.traceback)],
+		["Last error", inFull(job.last_error, text)],
+		["Traceback", inFull(job.traceback, text)],
 		["Attempts", job.attempts ?? 0],
 		["Priority", text(job.priority)],
 		["Worker", job.worker],
-		...times.map(([name, at]) => [name, at && exactTime(at)]),
+		["Enqueued", exact(job.enqueued)],
+		[job.state === "taken" ? "Lease expires" : "Ready at", exact(job.until)],
+		["Finished", exact(job.failed_at ?? job.finished_at)],
 	];
 }
 
@@ -197,14 +219,18 @@ function detailsOf(job) {
  */
 function schedule(s, x, now) {
 	const toggle = x.paused ? "Resume" : "Pause";
-	const remove = async () => await ask({
-		title: ["Delete the schedule ", h("code", null, x.name), "?"], text: "It enqueues no further jobs. The jobs that it has enqueued remain.", action: "Delete", destructive: true,
-	}) && s.changeSchedule(x.name, "delete");
+	const onDelete = () => confirm(s, {
+		seen: x,
+		question: () => ({
+			title: ["Delete the schedule ", h("code", null, x.name), "?"], text: "It enqueues no further jobs. The jobs that it has enqueued remain.", action: "Delete", destructive: true,
+		}),
+		write: (seen) => s.changeSchedule(seen, "delete"),
+	});
 	return h("li", { key: x.name },
 		h("div", null, h("h3", null, (x.error || x.skip_reason?.includes("unfinished")) && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
 			s.writable && h("p", { class: "acts" },
-				button(toggle, () => s.changeSchedule(x.name, x.paused ? "resume" : "pause"), { key: "toggle", "aria-label": `${toggle} the schedule ${x.name}` }),
-				button("Delete", remove, { "aria-label": `Delete the schedule ${x.name}` }))),
+				control(s, toggle, () => act(s, () => s.changeSchedule(x, x.paused ? "resume" : "pause")), { key: "toggle", "aria-label": `${toggle} the schedule ${x.name}` }),
+				control(s, "Delete", onDelete, { "aria-label": `Delete the schedule ${x.name}` }))),
 		facts([
 			["Ticks", x.cron ? [h("code", null, x.cron), ` in ${x.time_zone || "UTC"}`] : `every ${duration(x.every)}`],
 			["Next tick", x.next && [timestamp(x.next), `, in ${span(Date.parse(x.next) - now)}`]],

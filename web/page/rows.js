@@ -1,11 +1,11 @@
 // Components that the views of elements, jobs and log items share.
 
-import { text } from "./api-client.js";
+import { literal, text } from "./api-client.js";
 import { h } from "./dom.js";
 import { exactTime, number, time } from "./format.js";
 import { facts, table } from "./parts.js";
 
-/** @import {ApiClient, Pager} from "./api-client.js" */
+/** @import {ApiClient, Conflict, Pager} from "./api-client.js" */
 
 const maxPreview = 200;
 const maxDetail = 100000; // More characters would slow down the browser.
@@ -13,7 +13,7 @@ const maxDetail = 100000; // More characters would slow down the browser.
 /**
  * button returns a button. Its accessible name is the label, unless the attributes set another.
  * @param {unknown} label
- * @param {() => unknown} onclick
+ * @param {(event: any) => unknown} onclick
  * @param {object} [attributes]
  */
 export function button(label, onclick, attributes) {
@@ -21,24 +21,26 @@ export function button(label, onclick, attributes) {
 }
 
 /**
- * alert displays an error as a sentence.
- * @param {string | undefined} message
+ * failure displays an error, with the versions of a conflict.
+ * @param {Error & Partial<Conflict> | undefined} error
  */
-export function alert(message) {
-	return message && h("p", { class: "refused", role: "alert" }, `${message.charAt(0).toUpperCase()}${message.slice(1)}${/[.!?]$/.test(message) ? "" : "."}`);
+export function failure(error) {
+	return error && h("div", { class: "refused", role: "alert" }, h("p", null, error.message), error.versions && facts(error.versions.map(([label, value]) => [label, inFull(value)])));
 }
 
 /**
- * outcome displays the result of the user's latest action, at a fixed place in the window.
- * @param {ApiClient} s
+ * pageButton returns a button that turns the page, and then shows the beginning of its panel.
+ * @param {string} label
+ * @param {() => Promise<void>} turn
  */
-export function outcome(s) {
-	const close = () => {
-		s.notice = s.report = undefined;
-		s.refresh();
-	};
-	return h("div", { class: "outcome", key: "outcome", role: "status" },
-		(s.notice || s.report) && [h("div", null, s.report && h("p", null, s.report), alert(s.notice)), button("×", close, { "aria-label": "Close the message" })]);
+export function pageButton(label, turn) {
+	return button(label, async (event) => {
+		const panel = event.target.closest(".panel");
+		await turn();
+		if (panel.getBoundingClientRect().top < document.getElementById("top").offsetHeight) {
+			panel.scrollIntoView();
+		}
+	});
 }
 
 /**
@@ -49,9 +51,9 @@ export function outcome(s) {
 export function pages(s, pager) {
 	const move = (step) => () => {
 		step.call(pager);
-		s.read();
+		return s.read();
 	};
-	return h("p", { class: "pages" }, pager.before.length > 0 && button("← Previous", move(pager.back)), pager.next && button("Next →", move(pager.forward)));
+	return h("p", { class: "pages", key: "pages" }, pager.before.length > 0 && pageButton("← Previous", move(pager.back)), pager.next && pageButton("Next →", move(pager.forward)));
 }
 
 /**
@@ -63,37 +65,22 @@ export function actionsColumn(cell) {
 }
 
 /**
- * addForm returns the form that adds an element. It has a field for each given label.
- * @param {{key?: string | false, value?: string | false, action: string}} labels
- * @param {(key?: string, value?: string) => Promise<boolean>} add reports whether it succeeded
- */
-export function addForm(labels, add) {
-	const submit = (event) => {
-		event.preventDefault();
-		const form = event.target;
-		add(form.elements.key?.value, form.elements.value?.value).then((ok) => ok && form.reset());
-	};
-	return h("form", { key: "add", class: "add", onsubmit: submit },
-		labels.key && h("input", { name: "key", placeholder: labels.key, "aria-label": labels.key, required: true, autocomplete: "off" }),
-		labels.value && h("input", { name: "value", placeholder: labels.value, "aria-label": `${labels.value}, JSON or a string`, required: true, autocomplete: "off" }),
-		h("button", null, labels.action));
-}
-
-/**
  * preview displays the beginning of a value on one line.
  * @param {unknown} value
+ * @param {(value: unknown) => string} [format] is text for a key or a message, which needs no quotes
  */
-export function preview(value) {
-	const all = text(value);
+export function preview(value, format = literal) {
+	const all = format(value);
 	return all === "" ? h("span", { class: "faint" }, "empty") : h("code", { class: "preview" }, all.slice(0, maxPreview));
 }
 
 /**
  * inFull displays a value with its line breaks, or as indented JSON.
  * @param {unknown} value
+ * @param {(value: unknown) => string} [format] as for preview
  */
-export function inFull(value) {
-	const all = typeof value === "string" ? value : JSON.stringify(value, null, 2);
+export function inFull(value, format = literal) {
+	const all = typeof value === "string" ? format(value) : JSON.stringify(value, null, 2);
 	return all !== undefined && [h("pre", { tabindex: 0 }, all.slice(0, maxDetail)),
 		all.length > maxDetail && h("p", { class: "faint" }, `These are the first ${number(maxDetail)} of ${number(all.length)} characters.`)];
 }
@@ -120,7 +107,7 @@ export function timestamp(at) {
  * @param {{title: unknown, class?: string, cell: (row: Row) => unknown}} [options.first] a column before the button
  */
 export function expandableTable({ rows, id, title, opened, open, details, columns, first }) {
-	const toggle = (row) => button(preview(id(row)), () => open(id(row) === opened ? undefined : id(row)),
+	const toggle = (row) => button(preview(id(row), text), () => open(id(row) === opened ? undefined : id(row)),
 		{ class: "toggle", "aria-expanded": String(id(row) === opened), "aria-label": `Details of ${id(row)}` });
 	return h("div", { class: "expandable" }, table(title,
 		[first, { title, class: "name", cell: toggle }, ...columns].filter(Boolean).map((column) => ({ ...column, cell: ({ row }) => column.cell(row) })),
