@@ -134,10 +134,10 @@ func (c *slowConsole) writesOnce(report string, buttons ...string) {
 		c.page.doubleClick(label)
 	}
 	c.page.wait("the end of the action", "!document.querySelector('[aria-disabled], dialog[open]')")
-	c.page.showsInWindow(".outcome", report)
 	if n := c.writes.Swap(0); n != 1 {
 		c.t.Fatalf("double clicks on %q have sent %d writes", buttons, n)
 	}
+	c.page.showsInWindow(".outcome", report)
 }
 
 func TestDoubleClicksWriteOnce(t *testing.T) {
@@ -296,7 +296,9 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 	run("delete", func(t *testing.T) {
 		m := openMap(t, c, "delete", 2)
 		page.visit("collections/map/delete")
-		page.click("Delete k000")
+		page.aim("Delete k001")
+		check(page.eval("aimed.focus()", nil))
+		page.press("ArrowUp", "Enter")
 		page.shows(`Delete k000\?`)
 		must(m.Put(ctx, "k000", "theirs"))
 		page.answer("Delete")
@@ -349,6 +351,31 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 		check(page.eval("window.old = true; location.reload()", nil))
 		page.wait("the new page", "!window.old")
 		page.shows("Failed jobs[^]*f016")
+	})
+
+	run("job that moves to the next page", func(t *testing.T) {
+		q := must(collections.NewPriorityQueue[int, string, string](c.net, "moves", collections.ExpectMembers(1)))
+		for i := range 50 {
+			must(q.Push(ctx, 1, fmt.Sprint("j", i), "hello"))
+		}
+		page.visit("collections/queue/moves")
+		page.click("Delete j49")
+		page.shows(`Delete the job j49`)
+		must(q.Push(ctx, 2, "urgent", "hello"))
+		page.answer("Delete")
+		page.shows("Deleted 1 job")
+
+		// Results cannot be purged by key, so the page asks again.
+		must(q.SetPolicy(ctx, collections.JobPolicy{ResultTTL: time.Hour}))
+		check(must(q.Take(ctx, time.Minute)).Done(ctx))
+		page.click("Completed")
+		page.click("Purge all")
+		page.shows("has 1 completed job")
+		check(must(q.Take(ctx, time.Minute)).Done(ctx))
+		page.answer("Purge")
+		page.shows(`has 2 completed jobs[^]*nothing was done`)
+		page.answer("Purge")
+		page.shows("Purged 2 jobs")
 	})
 
 	run("purge of dead letters", func(t *testing.T) {

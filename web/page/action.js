@@ -81,6 +81,9 @@ export async function act(s, run, onError = (error) => { s.outcome = error; }) {
 		return true;
 	} catch (error) {
 		if (error instanceof Conflict) {
+			if (s.attempt?.uncertain) {
+				error.message += " An earlier write got no response, and may have caused this.";
+			}
 			await s.read();
 		}
 		onError(error);

@@ -196,11 +196,12 @@ export class QueueClient extends ApiClient {
 	 * applyTo applies an operation to those jobs that are still as the user has seen them.
 	 * @param {keyof typeof operations} operation
 	 * @param {Job[]} jobs
+	 * @param {Job[]} [listed] a current listing that has all of them, unless they have changed
 	 */
-	async applyTo(operation, jobs) {
+	async applyTo(operation, jobs, listed) {
 		const { verb, method, path, bulk } = operations[operation];
-		const listed = jobs.length > maxLookups && (await this.readBatch(this.state)).jobs;
-		const current = listed || await Promise.all(jobs.map((job) => this.find(text(job.key))));
+		listed ??= jobs.length > maxLookups ? (await this.readBatch(this.state)).jobs : undefined;
+		const current = listed ?? await Promise.all(jobs.map((job) => this.find(text(job.key))));
 		const byKey = new Map(current.filter(Boolean).map((job) => [text(job.key), job]));
 		const { unchanged = [], changed = [] } = Object.groupBy(jobs, (job) => (isSame(job, byKey.get(text(job.key))) ? "unchanged" : "changed"));
 		let applied = 0;
@@ -237,10 +238,10 @@ export class QueueClient extends ApiClient {
 	 * @param {Batch} batch
 	 */
 	async applyToBatch(operation, { state, stats, total, jobs }) {
-		if (jobs) {
-			return this.applyTo(operation, jobs);
-		}
 		const now = await this.readBatch(state);
+		if (jobs && now.jobs) {
+			return this.applyTo(operation, jobs, now.jobs);
+		}
 		// With a limit on results or dead letters, new ones replace old ones, and the number stays the same.
 		const arrivals = { completed: "completed", failed: "dropped" }[state];
 		if (now.total !== total || now.stats[arrivals] !== stats[arrivals]) {
