@@ -51,7 +51,7 @@ func Merge(nodes []Peer, responses []Node) Network {
 		if a := byID[n.ID]; a != nil {
 			n.Answered, n.Problem, n.ProblemCode = true, "", ""
 			n.Version, n.Known, n.Reach, n.Connections, n.Stores = a.Version, a.Known, a.Reach, a.Connections, a.Stores
-			n.Memory = a.Memory
+			n.Memory, n.HTTP = a.Memory, a.HTTP
 			n.Notes, n.NoteCodes = cloneNotes(a.Notes, a.NoteCodes)
 			for _, lost := range a.Peers {
 				if !lost.Lost.IsZero() && byID[lost.ID] != nil { // Otherwise that peer's Problem covers it.

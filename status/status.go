@@ -59,6 +59,8 @@ type Node struct {
 	Zone string `json:"zone,omitempty"`
 	// Memory is nil unless the node has a memory limit.
 	Memory *Memory `json:"memory,omitempty"`
+	// HTTP is the URL at which "mosaik node" or "mosaik web" serves HTTP. It is empty for other programs.
+	HTTP string `json:"http,omitempty"`
 }
 
 // Peer is a node as another node sees it. The fields from Answered on are set only in a [Network].
@@ -101,6 +103,8 @@ type Peer struct {
 	Stores []Store `json:"stores,omitempty"`
 	// Memory is the node's [Node.Memory].
 	Memory *Memory `json:"memory,omitempty"`
+	// HTTP is the node's [Node.HTTP].
+	HTTP string `json:"http,omitempty"`
 }
 
 // Connection is a connection between two nodes, as one of them sees it.

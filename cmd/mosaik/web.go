@@ -115,6 +115,7 @@ func (c *webConfig) run(ctx context.Context) error {
 		token := rand.Text()
 		opts, page = append(opts, web.Token(token)), page+"?token="+token
 	}
+	node.Of(network).SetHTTP(server.URL())
 	web.MonitorCertificate(network, server.TLS(), c.server.CertFile)
 	api := web.Handler(network, opts...)
 	fmt.Fprintln(c.out, page)

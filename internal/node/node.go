@@ -140,6 +140,8 @@ type Node struct {
 	// RetainingBackups counts the running backups that keep replaced or deleted values in memory while the memory is short.
 	RetainingBackups atomic.Int64
 
+	httpURL atomic.Pointer[string] // see SetHTTP
+
 	metrics       *metrics
 	statusLimiter *statusLimiter // limits incoming status requests
 

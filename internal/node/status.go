@@ -13,6 +13,9 @@ import (
 // Status describes the node, its peers and its services.
 func (n *Node) Status() status.Node { return n.describe(true) }
 
+// SetHTTP sets the URL that the status reports as [status.Node.HTTP].
+func (n *Node) SetHTTP(url string) { n.httpURL.Store(&url) }
+
 // describe builds the status. If allPeers is false, it lists only the peers that this node cannot reach.
 func (n *Node) describe(allPeers bool) status.Node {
 	disc, catalog := n.Disc.Status(), n.Disc.Catalog()
@@ -23,6 +26,9 @@ func (n *Node) describe(allPeers bool) status.Node {
 		Peers: []status.Peer{}, Groups: []status.Group{}, Streams: []status.Stream{}, Functions: []status.Function{},
 		Notes: disc.Notes(), NoteCodes: disc.NoteCodes(),
 		Reach: disc.Reach, Connections: make([]status.Connection, 0, len(disc.Connections)),
+	}
+	if url := n.httpURL.Load(); url != nil {
+		out.HTTP = *url
 	}
 	out.At = time.Now()
 	if n.Clock != nil {

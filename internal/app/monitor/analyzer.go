@@ -1,11 +1,13 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -65,6 +67,7 @@ func (an *Analyzer) Update(r Round) *State {
 	an.addStreams(s, merged.Streams, receivedAt)
 	an.addFunctions(s, merged.Functions, receivedAt)
 	an.rates.finishRound()
+	an.addLostNodes(s)
 
 	v := newView(s, responses)
 	an.trackNodes(v, receivedAt)
@@ -77,6 +80,27 @@ func (an *Analyzer) Update(r Round) *State {
 	}
 	return s
 }
+
+// addLostNodes adds the members that are not in the catalog to the nodes. It also adds to each node that does not respond what
+// identifies it among the nodes of its host.
+func (an *Analyzer) addLostNodes(s *State) {
+	s.Nodes = append(s.Nodes, diagnose.GoneMembers(s.Nodes, s.plainGroups())...)
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		last := an.histories[n.ID].response
+		if n.Answered || last == nil {
+			continue
+		}
+		n.Name, n.HTTP = cmp.Or(n.Name, last.Name), last.HTTP
+		for _, store := range last.Stores {
+			n.Stores = append(n.Stores, status.Store{Dir: store.Dir})
+		}
+	}
+	slices.SortFunc(s.Nodes, diagnose.CompareNodes)
+}
+
+// isGone reports whether a node is only known as a member of groups.
+func isGone(n *status.Peer) bool { return n.ProblemCode == status.CodeMemberGone }
 
 func (an *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id.PeerID]time.Time) {
 	s.Groups = make([]Group, 0, len(groups))

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -43,6 +42,9 @@ func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		old, known := before[n.ID]
+		if isGone(n) {
+			continue
+		}
 		an.nodes[n.ID] = *n
 		l := an.histories[n.ID]
 		if !known {
@@ -63,17 +65,27 @@ func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 		}
 	}
 	for p, n := range before {
-		if v.nodes[p] == nil && n.Answered {
+		if _, listed := an.nodes[p]; !listed && n.Answered {
 			left = append(left, &n)
-		} else if v.nodes[p] == nil {
+		} else if !listed {
 			unresponsive = append(unresponsive, &n)
 		}
 	}
 	for i := range v.responses {
 		a := v.responses[i] // Copy the response, so that a lost node does not keep the whole round in memory.
 		if l, listed := v.histories[a.ID]; listed {
+			if len(a.Stores) == 0 && l.response != nil { // A node that shuts down has closed its stores.
+				a.Stores = l.response.Stores
+			}
 			l.response = &a
 			v.histories[a.ID] = l
+		}
+	}
+	for _, g := range v.Groups { // A member outlasts its node in the catalog.
+		for _, m := range g.Members {
+			if _, listed := an.nodes[m.ID]; !listed {
+				v.histories[m.ID] = an.histories[m.ID]
+			}
 		}
 	}
 	an.histories = v.histories
@@ -90,7 +102,7 @@ func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 }
 
 func (an *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, one, many, reason string) {
-	slices.SortFunc(nodes, func(a, b *status.Peer) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
+	slices.SortFunc(nodes, func(a, b *status.Peer) int { return diagnose.CompareNodes(*a, *b) })
 	var all []finding
 	for _, n := range nodes {
 		name := v.nodeName(n.ID, n.Name)
@@ -145,7 +157,7 @@ func (an *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
 		}
 		x.logged = true
 		reason := "the previous leader " + x.previousName + " is running: it transferred leadership, or its heartbeats were late"
-		if old == nil {
+		if old == nil || isGone(old) {
 			reason = "the previous leader " + x.previousName + " has left"
 		} else if !old.Answered {
 			reason = "the previous leader " + x.previousName + " does not respond: " + old.Problem

@@ -25,6 +25,8 @@ type finding struct {
 	resolveDelay   time.Duration // how long the finding must be absent for the problem to be resolved
 
 	incident *diagnose.Incident // the incident that explains the finding; nil if none
+	// covered is true while another finding describes the same fault. The finding keeps its age, but is not shown.
+	covered bool
 }
 
 func (f *finding) key() string {
@@ -66,7 +68,9 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 		x.finding, x.lastSeen = f, now
 		if !x.reported && (f.delay == 0 || now.Sub(x.Since) >= max(f.delay, every+normalStateInterval)) {
 			x.reported = true
-			started = append(started, f)
+			if !f.covered {
+				started = append(started, f)
+			}
 		}
 	}
 	for _, f := range fold(v.foldIncidents(started)) {
@@ -75,7 +79,7 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 	var open, resolved []finding
 	for _, x := range slices.SortedFunc(maps.Values(an.tracked), func(a, b *trackedFinding) int { return cmp.Compare(a.seq, b.seq) }) {
 		if absentFor := now.Sub(x.lastSeen); absentFor == 0 || absentFor < x.resolveDelay {
-			if x.reported {
+			if x.reported && !x.covered {
 				open = append(open, x.finding)
 			}
 			continue
@@ -109,15 +113,19 @@ func levelRank(l diagnose.Level) int {
 	return slices.Index([]diagnose.Level{diagnose.Error, diagnose.Warn, diagnose.Info}, l)
 }
 
-// rank orders the problems of nodes first, because they cause many other problems.
+// rank orders missing nodes first, and then the other problems of nodes, because they cause many other problems.
 func (p *Problem) rank() int {
+	if p.Kind == kindNodeSilent || p.Kind == kindVotersMissing {
+		return -1
+	}
 	if len(p.About) == 0 {
 		return 0
 	}
 	return slices.Index([]string{"nodes", "groups", "functions", "streams"}, cutBefore(p.About[0], "/"))
 }
 
-// fold combines the findings of a kind into one if there are more than foldThreshold.
+// fold combines the findings of a kind into one if there are more than foldThreshold. Groups that lack voters are always
+// combined, because they usually lack the same node.
 func fold(all []finding) (out []finding) {
 	byKind := make(map[string][]finding)
 	for _, f := range all {
@@ -127,7 +135,8 @@ func fold(all []finding) (out []finding) {
 	}
 	for _, f := range all {
 		same := byKind[f.Kind]
-		if len(same) <= foldThreshold || f.plural == "" {
+		many := len(same) > foldThreshold || len(same) > 1 && f.Kind == kindVotersMissing
+		if !many || f.plural == "" {
 			out = append(out, f)
 			continue
 		}

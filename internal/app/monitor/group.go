@@ -102,7 +102,7 @@ func (v *view) offline(g *Group) finding {
 
 // fewVoters returns the finding for a group that has removed a lost voter, or has started without all of its members.
 func (v *view) fewVoters(g *Group) finding {
-	f := v.groupFinding(g, "voters-missing", diagnose.Warn)
+	f := v.groupFinding(g, kindVotersMissing, diagnose.Warn)
 	f.plural, f.delay, f.resolveDelay = "groups have fewer voters than expected", startupGrace, shortGrace
 	f.Text = fmt.Sprintf("%s has %d of %d expected voters", f.subject, g.Voters, g.VotersExpected)
 	reason := "the next failure of a voter can stop the group"
@@ -111,6 +111,7 @@ func (v *view) fewVoters(g *Group) finding {
 	}
 	v.setCause(&f, status.CodeVotersMissing, reason+"; it needs "+humanize.Count(g.VotersExpected-g.Voters, "more member"))
 	f.incident = v.incidents.Explaining(&g.Group, f.Code)
+	f.covered = v.removedVoters[g.ID] >= g.VotersExpected-g.Voters
 	return f
 }
 
@@ -160,12 +161,6 @@ func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
 		f := add("member-absent", diagnose.Warn, startupGrace, status.CodeMemberNotJoined, name+" has not joined "+group,
 			"its program is running, but has not opened the group since it started")
 		f.resolved = name + " has rejoined " + group
-	case !m.Answered && node == nil && !m.Reachable:
-		reason := "it has left the network"
-		if !m.Seen.IsZero() {
-			reason += ", and was last seen at " + humanize.Timestamp(m.Seen)
-		}
-		add("member-gone", diagnose.Warn, 2*shortGrace, status.CodeMemberGone, name+", a member of "+group+", is gone", reason)
 	}
 	if !m.Stalled.IsZero() && (m.Answered || m.Reachable) {
 		f := add("disk-stalled", diagnose.Error, 0, status.CodeDiskStalled, "the disk of "+name+" is stalled",

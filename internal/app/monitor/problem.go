@@ -21,10 +21,16 @@ const (
 	startupGrace = 12 * time.Second // for a program that is joining its groups
 )
 
+// These are the kinds of the problems that report missing nodes.
+const (
+	kindNodeSilent    = "node-silent"
+	kindVotersMissing = "voters-missing"
+)
+
 // findings returns all faults of the current round.
 func (v *view) findings() []finding {
-	lags := v.lags()
-	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(lags), v.partitions(), v.groupFindings(), v.lagFindings(lags), v.queueFindings(),
+	lags, unresponsive := v.lags(), v.unresponsiveNodes()
+	return slices.Concat(unresponsive, v.nodeNotes(lags), v.partitions(), v.groupFindings(), v.lagFindings(lags), v.queueFindings(),
 		v.jobFindings(), v.logFindings(), v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
 }
 
@@ -38,6 +44,7 @@ func (v *view) unresponsiveNodes() (out []finding) {
 			}
 		}
 	}
+	v.removedVoters = make(map[id.ID]int)
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		if n.Answered || n.ProblemCode == status.CodeNotPolled {
@@ -47,10 +54,13 @@ func (v *view) unresponsiveNodes() (out []finding) {
 			continue
 		}
 		f := finding{subject: v.nodeName(n.ID, ""), plural: "nodes do not respond"}
-		f.Kind, f.Level, f.About = "node-silent", diagnose.Warn, []string{aboutNode(n.ID)}
+		f.Kind, f.Level, f.About = kindNodeSilent, diagnose.Warn, []string{aboutNode(n.ID)}
 		f.Text = f.subject + " does not respond"
 		v.setCause(&f, n.ProblemCode, n.Problem)
-		if at := transport.Endpoints(n.Addrs); at != "" && n.ProblemCode != status.CodeProcessExited {
+		switch at := transport.Endpoints(n.Addrs); {
+		case isGone(n):
+			f.delay = 2 * shortGrace // A node that shuts down can leave the catalog before its groups.
+		case at != "" && n.ProblemCode != status.CodeProcessExited:
 			f.Todo += " The node listens at " + at + "."
 		}
 		f.resolved, f.resolvedPlural, f.node = f.subject+" responds again", "nodes respond again", n.ID
@@ -58,7 +68,14 @@ func (v *view) unresponsiveNodes() (out []finding) {
 		for _, g := range member[n.ID] {
 			groups = append(groups, v.groupName(g))
 			f.About = append(f.About, aboutGroup(g.ID))
-			if g.Online && g.Voters >= 3 && v.faultTolerance(g) == 0 && isVoter(g, n.ID) {
+			if g.Online && g.Voters >= 3 && v.faultTolerance(g) == 0 && isVoter(&g.Group, n.ID) {
+				atRisk = append(atRisk, v.groupName(g))
+			}
+		}
+		for _, g := range v.groupsLackingVote(n.ID) {
+			v.removedVoters[g.ID]++
+			f.About = append(f.About, aboutGroup(g.ID))
+			if v.faultTolerance(g) == 0 {
 				atRisk = append(atRisk, v.groupName(g))
 			}
 		}
@@ -69,6 +86,24 @@ func (v *view) unresponsiveNodes() (out []finding) {
 		out = append(out, f)
 	}
 	return out
+}
+
+// groupsLackingVote returns the online groups that have taken the vote of a lost node, and have not replaced it.
+func (v *view) groupsLackingVote(node id.PeerID) (lacking []*Group) {
+	last := v.histories[node].response
+	if last == nil {
+		return nil
+	}
+	voted := make(map[id.ID]bool)
+	for i := range last.Groups {
+		voted[last.Groups[i].ID] = isVoter(&last.Groups[i], node)
+	}
+	for i := range v.Groups {
+		if g := &v.Groups[i]; voted[g.ID] && g.Online && g.Voters < g.VotersExpected && !isVoter(&g.Group, node) {
+			lacking = append(lacking, g)
+		}
+	}
+	return lacking
 }
 
 // addRoles adds to the finding of a lost node what the node produced, served and was a member of, according to its last
@@ -122,7 +157,7 @@ func (v *view) faultTolerance(g *Group) int {
 	return max(0, healthy-(g.Voters/2+1))
 }
 
-func isVoter(g *Group, p id.PeerID) bool {
+func isVoter(g *status.Group, p id.PeerID) bool {
 	return slices.ContainsFunc(g.Members, func(m status.Member) bool { return m.ID == p && m.Voter })
 }
 

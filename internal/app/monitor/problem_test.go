@@ -50,7 +50,7 @@ func TestProblems(t *testing.T) {
 		}, 10 * time.Second, "warn: db3 has not joined orders; its program is running", "Group.RemoveMember"},
 		"a member is gone": {func(fx *fixture) {
 			fx.nodes = fx.nodes[:2]
-		}, 5 * time.Second, "warn: db3, a member of orders, is gone; it has left the network", "Restart the member"},
+		}, 5 * time.Second, "warn: db3 does not respond; it is not in the network. It was a member of orders", "Restart the member"},
 		"clocks differ": {func(fx *fixture) {
 			for _, n := range fx.nodes {
 				n.Notes = []string{"the clock of peer db9 (0102030405) is 2m ahead of this node's"}

@@ -95,6 +95,7 @@ func (v *view) jobFindings() (out []finding) {
 		}
 		if jobs.Failed > 0 {
 			add(status.CodeDeadLetters, "dead letters", humanize.Count(jobs.Failed, "job")+" failed and will not be retried")
+			out[len(out)-1].Todo = diagnose.DeadLetters(v.network, g.Collection)
 		}
 		if jobs.BlockedSchedules > 0 {
 			add(status.CodeScheduleBlocked, "blocked schedules", "it cannot enqueue the jobs of "+humanize.Count(jobs.BlockedSchedules, "schedule"))

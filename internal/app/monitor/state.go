@@ -13,6 +13,9 @@ import (
 
 // State describes a network at one point in time. It extends [status.Network] with rates, problems and events. All
 // rates are per second. Later releases only add to its JSON form.
+//
+// Nodes includes the members of groups that are no longer in the network. A node that does not respond has the HTTP URL and
+// the directories of the stores that it last reported.
 type State struct {
 	ID        id.ID         `json:"id"`
 	Name      string        `json:"name,omitempty"`
@@ -27,6 +30,15 @@ type State struct {
 	Problems  []Problem     `json:"problems"`             // the current problems, most severe first
 	Events    []Event       `json:"events"`               // the latest 500 events, newest first
 	Every     float64       `json:"every_ms"`             // the poll interval of each node, in milliseconds
+}
+
+// plainGroups returns the groups without their rates.
+func (s *State) plainGroups() []status.Group {
+	groups := make([]status.Group, len(s.Groups))
+	for i, g := range s.Groups {
+		groups[i] = g.Group
+	}
+	return groups
 }
 
 // Group is a group with its rate. The lag of its members is corrected for their having been polled at different times.

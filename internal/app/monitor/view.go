@@ -15,17 +15,18 @@ import (
 // view is a state with the indexes that are needed to find its faults.
 type view struct {
 	*State
-	network      string // the name of the network, or its id
-	at           time.Time
-	nodes        map[id.PeerID]*status.Peer
-	responses    []status.Node
-	histories    map[id.PeerID]nodeHistory
-	backlogs     map[id.ID]backlog
-	groups       []status.Group // the groups of State, as status.Merge has returned them
-	incidents    diagnose.Incidents
-	nameCount    map[string]int  // the number of nodes and groups with each name
-	unresponsive map[string]bool // by label: the node does not respond
-	settled      map[string]bool // by label: the node is past its grace period after starting
+	network       string // the name of the network, or its id
+	at            time.Time
+	nodes         map[id.PeerID]*status.Peer
+	responses     []status.Node
+	histories     map[id.PeerID]nodeHistory
+	removedVoters map[id.ID]int // by group: its former voters that have a finding of their own; set by unresponsiveNodes
+	backlogs      map[id.ID]backlog
+	groups        []status.Group // the groups of State, as status.Merge has returned them
+	incidents     diagnose.Incidents
+	nameCount     map[string]int  // the number of nodes and groups with each name
+	unresponsive  map[string]bool // by label: the node does not respond
+	settled       map[string]bool // by label: the node is past its grace period after starting
 
 	adviceText map[diagnose.Advice]string // cached, because a text can cover all groups
 }
@@ -43,9 +44,8 @@ func newView(s *State, responses []status.Node) *view {
 		}
 	}
 	ids := make(map[id.ID]bool)
-	v.groups = make([]status.Group, len(s.Groups))
-	for i, g := range s.Groups {
-		v.groups[i] = g.Group
+	v.groups = s.plainGroups()
+	for _, g := range s.Groups {
 		if !ids[g.ID] {
 			ids[g.ID] = true
 			v.nameCount["group "+g.Name]++

@@ -5,6 +5,12 @@ import "github.com/mosaik-go/mosaik/status"
 // wait is the advice for conditions that need no operator.
 var wait = Advice{Action: "Wait: this condition clears automatically.", Transient: true}
 
+// replaceVoter is part of the advice for a node that has stopped.
+const replaceVoter = "If a voter is permanently lost, start a new node, which replaces it in each group that has a quorum."
+
+// resolveDeadLetters ends the advice for dead letters.
+const resolveDeadLetters = "Fix the cause, and then retry or purge them."
+
 // advice has an entry for every code of package status.
 var advice = map[status.Code]Advice{
 	status.CodeUnknown: {
@@ -342,8 +348,7 @@ var advice = map[status.Code]Advice{
 		Connectivity: true,
 	},
 	status.CodeProcessExited: {
-		Action: "Restart the program. If the node is not needed, no action is required: its peers forget it after a few " +
-			"minutes.",
+		Action: "Restart the program with its key and data. " + replaceVoter + " Peers forget a node that is in no group after a few minutes.",
 	},
 	status.CodeShuttingDown: wait,
 	status.CodeStatusUnsupported: {
@@ -362,8 +367,7 @@ var advice = map[status.Code]Advice{
 		Transient: true, Connectivity: true,
 	},
 	status.CodeMemberGone: {
-		Action: "Restart the member with its key and data. If it is permanently lost, start a node on another host. The " +
-			"group replaces the member automatically, after 5 minutes if it is stored on disk.",
+		Action: "Restart the member with its key and data. " + replaceVoter,
 	},
 	status.CodeMemberNotJoined: {
 		Action: "Join the group in that node's program, or remove the member with Group.RemoveMember.",
@@ -425,7 +429,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeDeadLetters: {
 		Action: `Read their errors with "mosaik queue jobs NETWORK NAME --state failed --json", or for a log with ` +
-			`"mosaik log failed NETWORK NAME GROUP --json". Fix the cause, and then retry or purge them.`,
+			`"mosaik log failed NETWORK NAME GROUP --json". ` + resolveDeadLetters,
 	},
 	status.CodeScheduleBlocked: {
 		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, resolve dead letters, or raise the queue's bound or quota.` +

@@ -2,10 +2,12 @@
 // "mosaik doctor" all take their advice from here.
 //
 // advice.go holds the table. lag.go combines the notes of lagging members, and cause.go the reports of groups that have
-// a common cause. recover.go builds the commands that recover groups.
+// a common cause. gone.go finds the members that have left the network. recover.go builds the commands that
+// recover groups.
 package diagnose
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/status"
@@ -63,6 +65,17 @@ func (a Advice) Text(network string, groups ...status.Group) string {
 		text += " Without --yes, the following command only prints its plan."
 	}
 	return text + commands
+}
+
+// DeadLetters returns the advice for [status.CodeDeadLetters], with the command for one queue or log of the named network.
+func DeadLetters(network string, c status.Collection) string {
+	command := "queue jobs " + ShellQuote(network) + " " + ShellQuote(c.Name) + " --state failed"
+	if c.Log != nil {
+		if i := slices.IndexFunc(c.Log.Consumers, func(x status.LogConsumer) bool { return x.Failed > 0 }); i >= 0 {
+			command = "log failed " + ShellQuote(network) + " " + ShellQuote(c.Name) + " " + ShellQuote(c.Log.Consumers[i].Name)
+		}
+	}
+	return `Read their errors with "mosaik ` + command + ` --json". ` + resolveDeadLetters
 }
 
 // Note describes how a note is presented as a problem.

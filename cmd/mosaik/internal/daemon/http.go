@@ -22,6 +22,7 @@ func (d *daemon) checkHTTPAccess() error {
 
 // serveHTTP serves the monitoring paths and the API until ctx is canceled or the server fails.
 func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error {
+	node.Of(d.net).SetHTTP(server.URL())
 	web.MonitorCertificate(d.net, server.TLS(), d.cfg.HTTP.CertFile)
 	opts := append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...), web.Backups()}, d.cfg.Web...)
 	if d.cfg.NoAPI {

@@ -36,3 +36,33 @@ func withoutIncidents(n status.Network, incidents diagnose.Incidents) status.Net
 	}
 	return n
 }
+
+// splitMissingMembers returns one note for each member that is gone, and one for all groups that lack the same number of voters.
+// It also returns the groups without their own notes about these faults.
+func splitMissingMembers(n status.Network, incidents diagnose.Incidents) (notes []string, groups []status.Group) {
+	for _, p := range diagnose.GoneMembers(n.Nodes, n.Groups) {
+		if !incidents.Involve(p.ID) {
+			notes = append(notes, "member "+p.Label()+" does not respond: "+p.Problem)
+		}
+	}
+	var shortages []string
+	labels := make(map[string][]string) // the groups that have each of these notes
+	groups = slices.Clone(n.Groups)
+	for i := range groups {
+		g := &groups[i]
+		g.Notes, g.NoteCodes = dropNotes(g.Notes, g.NoteCodes, func(note string, code status.Code) bool {
+			if code != status.CodeVotersMissing {
+				return code == status.CodeMemberGone
+			}
+			if labels[note] == nil {
+				shortages = append(shortages, note)
+			}
+			labels[note] = append(labels[note], "group "+g.Label())
+			return true
+		})
+	}
+	for _, note := range shortages {
+		notes = append(notes, strings.Join(labels[note], ", ")+": "+note)
+	}
+	return notes, groups
+}

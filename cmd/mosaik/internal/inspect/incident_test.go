@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -67,5 +68,21 @@ func TestOverviewNamesCauseOnce(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The overview has one note for a missing voter, however many groups lack it.
+func TestOverviewNamesMissingVoterOnce(t *testing.T) {
+	t.Parallel()
+	members := []status.Member{{ID: id.PeerID{1}, Voter: true, Reachable: true}, {ID: id.PeerID{2}, Name: "db2", Voter: true}}
+	for note, members := range map[string][]status.Member{"is not in the network": members, "expected voters": members[:1]} {
+		report := status.Node{ID: members[0].ID}
+		for i := range byte(3) {
+			report.Groups = append(report.Groups, status.Group{ID: id.ID{i}, Online: true, Voters: len(members), VotersExpected: 2, Members: members})
+		}
+		text := strings.Join(strings.Fields(Overview(status.Merge([]status.Peer{{ID: report.ID}}, []status.Node{report}))), " ")
+		if strings.Count(text, note) != 1 || strings.Count(text, "->") != 1 {
+			t.Errorf("want %q and one remedy once, got %s", note, text)
+		}
 	}
 }

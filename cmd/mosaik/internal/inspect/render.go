@@ -71,8 +71,9 @@ func Overview(n status.Network) string {
 	}
 	incidents := diagnose.FindIncidents(n.Groups)
 	n = withoutIncidents(foldLags(n), incidents)
-	notes := slices.Concat(incidentNotes(n, incidents), nodeNotes(n), backpressureNotes(n), functionNotes(n))
-	for _, g := range n.Groups {
+	missing, rest := splitMissingMembers(n, incidents)
+	notes := slices.Concat(incidentNotes(n, incidents), missing, nodeNotes(n), backpressureNotes(n), functionNotes(n))
+	for _, g := range rest {
 		if g.Replaced {
 			continue // A replaced group is not a fault.
 		}
