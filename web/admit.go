@@ -78,10 +78,7 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 	switch {
 	case s.options.authorize != nil:
 	case err != nil:
-		create := func() *limiter { return newLimiter(rateOf(addressRateLimit)) }
-		if !s.rateLimiters.rejected.get(r, create).Allow() {
-			err = errorf(functions.ResourceExhausted, "rate limit exceeded: more than %d rejected requests per second from this address", addressRateLimit)
-		}
+		err = s.limitRejected(r, err)
 	case token.scoped != nil:
 		var ctx context.Context
 		ctx, release = s.tokens.bind(r.Context(), token.scoped)
@@ -100,6 +97,15 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 		err = s.start()
 	}
 	return r, release, err
+}
+
+// limitRejected charges a request that has failed authentication with err to its address. It returns the error for the client.
+func (s *server) limitRejected(r *http.Request, err error) error {
+	create := func() *limiter { return newLimiter(rateOf(addressRateLimit)) }
+	if !s.rateLimiters.rejected.get(r, create).Allow() {
+		return errorf(functions.ResourceExhausted, "rate limit exceeded: more than %d rejected requests per second from this address", addressRateLimit)
+	}
+	return err
 }
 
 // takeToken charges a request to a token bucket. whose describes the bucket for the error. It returns the request to use

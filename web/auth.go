@@ -59,7 +59,7 @@ func (s *server) authenticate(r *http.Request, relPath string) (clientToken, err
 		}
 		return clientToken{}, nil
 	case o.usesTokens():
-		if o.localUsers && r.Header.Get("Authorization") == "" && checkLocal(r) == nil {
+		if s.isExemptFromToken(r) {
 			return clientToken{}, nil
 		}
 		return s.findToken(r, relPath)
@@ -75,6 +75,11 @@ var errNoTokenConfigured = errors.New("the network has a secret, so all clients 
 
 // trustsLocalUsers reports whether a server without tokens accepts the clients on its host.
 func (s *server) trustsLocalUsers() bool { return s.options.localUsers || !RequiresToken(s.net) }
+
+// isExemptFromToken reports whether a server with tokens gives a request full access because of [AllowLocalUsers].
+func (s *server) isExemptFromToken(r *http.Request) bool {
+	return s.options.localUsers && r.Header.Get("Authorization") == "" && checkLocal(r) == nil
+}
 
 // usesTokens reports whether a static token or scoped tokens are configured.
 func (o *options) usesTokens() bool { return o.static.configured() || o.validator != nil }
@@ -244,32 +249,3 @@ func (s *server) isToken(token string) bool {
 
 // scopedCookieName returns the name of the login cookie that holds a scoped token.
 func (s *server) scopedCookieName() string { return "mosaik-token-" + s.net.NetworkID().Short() }
-
-// signIn handles a page request with a valid token parameter. It sets the login cookie and redirects to the URL without
-// the token, which keeps the token out of the browser history. It reports whether it wrote a response.
-func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
-	text := s.tokenInQuery(r)
-	if text == "" {
-		return false
-	}
-	token, err := s.checkLogin(r, text)
-	if err != nil {
-		return false
-	}
-	name, value := s.scopedCookieName(), text
-	if token.static != nil {
-		name, value = token.static.cookieName, token.static.cookieValue
-	} else {
-		for _, t := range s.options.static.current() {
-			http.SetCookie(w, &http.Cookie{Name: t.cookieName, MaxAge: -1}) // It would take precedence.
-		}
-	}
-	// Path is unset so that the browser uses the path it sees, which a proxy may have rewritten.
-	http.SetCookie(w, &http.Cookie{
-		Name: name, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode,
-		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
-	})
-	w.Header().Set("Location", "./")
-	w.WriteHeader(http.StatusSeeOther)
-	return true
-}

@@ -126,6 +126,17 @@ func TestSignIn(t *testing.T) {
 		if strings.Contains(cookie, token) {
 			t.Error("the cookie contains the token")
 		}
+		c.want(200, `"access":{"scopes":["admin:*"],"signed_in":true}`, "GET", "ops/api/about", "", "Cookie", cookie)
+		c.want(403, "cross-origin", "POST", "ops/sign-out", "", "Cookie", cookie, "Sec-Fetch-Site", "cross-site")
+		for _, end := range []struct {
+			method, path string
+			status       int
+		}{{"POST", "ops/sign-out", 204}, {"GET", "ops/?token=wrong", 401}} {
+			res, _ := c.do(end.method, end.path, "", "Cookie", cookie+"; mosaik-web-00000000=of-another-server")
+			if set := res.Cookies(); res.StatusCode != end.status || len(set) != 1 || set[0].Name != cookies[0].Name || set[0].MaxAge >= 0 {
+				t.Errorf("%s: got %s %v, want only the deletion of the login cookie", end.path, res.Status, set)
+			}
+		}
 		serve(t, gateway, Token("abcdefgh+ijklmnop/qr==")).want(303, "", "GET", "?token=abcdefgh+ijklmnop/qr==", "")
 	})
 }

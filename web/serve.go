@@ -50,6 +50,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case isSafeMethod(r.Method) && relPath == "" && s.signIn(w, r):
 		return
+	case r.Method == http.MethodPost && relPath == signOutPath:
+		s.signOut(w, r)
+		return
 	}
 	r, release, err := s.admit(r, relPath)
 	defer release()
@@ -72,11 +75,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch p := (*problem)(nil); {
 	case err == nil && isSafeMethod(r.Method):
-		s.servePage(w, r)
+		servePage(w, r)
 	case err == nil:
 		writeError(w, methodNotAllowed(r.Method, []string{http.MethodGet}))
 	case errors.As(err, &p) && s.options.usesTokens() && (p.httpStatus() == http.StatusUnauthorized || p.bearerError != ""):
-		s.serveLogin(w, r, p)
+		serveLogin(w, p)
 	default:
 		setChallenges(w.Header(), toProblem(err))
 		http.Error(w, err.Error(), toProblem(err).httpStatus())

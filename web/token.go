@@ -60,17 +60,14 @@ func IssueToken(signer *jwt.Signer, life time.Duration, scopes []string, opts ..
 	if len(set) == 0 {
 		return "", errors.New("web: a token needs at least one scope")
 	}
-	canonical := make([]string, len(set))
-	for i, s := range set {
-		canonical[i] = s.String()
-	}
-	return signer.IssueBearer(life, append([]jwt.Option{jwt.Claim(scope.Claim, canonical)}, opts...)...)
+	return signer.IssueBearer(life, append([]jwt.Option{jwt.Claim(scope.Claim, set.Strings())}, opts...)...)
 }
 
 // scopedToken is a token whose signature and claims have been validated.
 type scopedToken struct {
 	text     string
 	id       string
+	subject  string
 	scopes   scope.Set
 	expires  time.Time // zero if the token never expires
 	limiter  *limiter
@@ -130,7 +127,7 @@ func (tc *tokenCache) validate(ctx context.Context, text string) (*scopedToken, 
 	if err != nil {
 		return nil, invalidToken(err)
 	}
-	t := &scopedToken{text: text, id: claims.ID, expires: expires, limiter: tc.server.limits.newLimiter()}
+	t := &scopedToken{text: text, id: claims.ID, subject: claims.Subject, expires: expires, limiter: tc.server.limits.newLimiter()}
 	t.revision.Store(revision)
 	var scopes []string
 	if json.Unmarshal(claims.Claims[scope.Claim], &scopes) != nil {

@@ -118,6 +118,8 @@ func serveFakeNetwork(t testing.TB, n int) *httptest.Server {
 			}
 		case "/api/status":
 			w.Write(m.next())
+		case "/api/about":
+			fmt.Fprint(w, `{"access":{"scopes":["admin:*"],"subject":"an-operator-with-a-long-name","signed_in":true}}`)
 		case "/":
 			files.ServeHTTP(w, r)
 		default:

@@ -198,7 +198,7 @@ func TestNavigationFits(t *testing.T) {
 	page := browser.open(serveFakeNetwork(t, 60).URL)
 	page.wait("all nodes", "document.querySelectorAll('li .grain').length === 60")
 	page.eval("document.getElementById('network').firstChild.data = 'a-network-with-a-very-long-name'", nil)
-	for _, width := range []int{720, 768, 820, 1024, 1100, 1260, 1280} {
+	for _, width := range []int{720, 768, 820, 1024, 1100, 1260, 1280, 1400, 1600} {
 		page.size(width, 800, false)
 		page.wait("the width", fmt.Sprint("innerWidth === ", width))
 		var hidden int

@@ -2,6 +2,7 @@
 // in hidden tabs, because browsers allow only a few connections to one server.
 
 import { time } from "./format.js";
+import { endSession, hasEnded, keepSession } from "./session.js";
 
 const idleTimeout = 5000; // ms without a state on an open stream
 const pollInterval = 1000;
@@ -9,24 +10,27 @@ const hiddenPollInterval = 10000; // in a hidden tab
 const maxBackoff = 10000;
 const maxEvents = 500; // the server's limit
 
-// follow calls onState with each state, and onLost with the reason whenever the connection fails. It never returns. A
-// stream that breaks is reopened before falling back to polling, because proxies close long-lived streams.
+// follow calls onState with each state, and onLost with the reason whenever the connection fails. It returns when the
+// session has ended. A stream that breaks is reopened before falling back to polling, because proxies close long-lived streams.
 export async function follow(onState, onLost) {
 	let backoff = 500;
-	for (;;) {
+	while (!hasEnded()) {
 		let received = false;
 		const hidden = document.hidden;
 		const accept = (state) => {
 			received = true;
 			backoff = 500;
-			mergeEvents(state);
-			onState(state);
+			if (!hasEnded()) {
+				keepSession();
+				mergeEvents(state);
+				onState(state);
+			}
 		};
 		let reason = hidden ? undefined : await stream(accept);
 		if (!received) {
 			reason = await poll(accept);
 		}
-		if (reason) {
+		if (reason && !hasEnded()) {
 			onLost(reason);
 		}
 		if (received && !reason && hidden !== document.hidden) {
@@ -58,7 +62,7 @@ function wait(ms) {
 		const finish = () => {
 			clearTimeout(timer);
 			removeEventListener("visibilitychange", finish);
-			resolve();
+			resolve(undefined);
 		};
 		const timer = setTimeout(finish, ms);
 		addEventListener("visibilitychange", finish);
@@ -94,19 +98,22 @@ function stream(accept) {
 	});
 }
 
-// poll resolves with the reason when a request fails, or without one when a hidden tab becomes visible.
+// poll resolves with the reason when a request fails, or without one when a hidden tab becomes visible or the
+// session ends.
 async function poll(accept) {
 	const hidden = document.hidden;
 	for (;;) {
 		let response, state;
 		try {
-			response = await fetch("api/status?brief", { signal: AbortSignal.timeout(idleTimeout) });
-			state = response.ok && !response.redirected && parseState(await response.text());
+			response = await fetch("api/status?brief", { redirect: "manual", signal: AbortSignal.timeout(idleTimeout) });
+			state = response.ok && parseState(await response.text());
 		} catch {
 			return "the server does not respond";
 		}
-		if (response.status === 401 || response.status === 403 || response.redirected) {
-			return "the server requires a login; reload this page";
+		const redirectedToLogin = response.type === "opaqueredirect"; // Only a proxy redirects this request.
+		if (response.status === 401 || response.status === 403 || redirectedToLogin) {
+			endSession();
+			return undefined;
 		}
 		if (response.status === 429) {
 			return "the server is rate limiting requests";

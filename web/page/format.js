@@ -10,7 +10,7 @@ export function number(n) {
 
 // short shortens large numbers: 12,345 becomes 12.3k.
 export function short(n) {
-	for (const [size, unit] of [[1e9, "G"], [1e6, "M"], [1e4, "k"]]) {
+	for (const [unit, size] of Object.entries({ G: 1e9, M: 1e6, k: 1e4 })) {
 		if (n >= size) {
 			const part = n / (unit === "k" ? 1e3 : size);
 			return (part < 100 ? part.toFixed(1) : Math.round(part)) + unit;
@@ -47,7 +47,7 @@ export function count(n, noun) {
 export function span(ms) {
 	let seconds = Math.max(0, Math.round(ms / 1000));
 	const parts = [];
-	for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "m"], [1, "s"]]) {
+	for (const [unit, size] of Object.entries({ d: 86400, h: 3600, m: 60, s: 1 })) {
 		if (seconds >= size || (unit === "s" && parts.length === 0)) {
 			parts.push(Math.floor(seconds / size) + unit);
 			seconds %= size;
@@ -99,5 +99,16 @@ export function isSet(text) {
  */
 export function exactTime(text) {
 	const at = new Date(text);
-	return new Date(at - at.getTimezoneOffset() * 60000).toISOString().slice(0, -1).replace("T", " ");
+	return new Date(at.getTime() - at.getTimezoneOffset() * 60000).toISOString().slice(0, -1).replace("T", " ");
+}
+
+// Quoted text comes first, so that a prefix within a key or a value is not matched.
+const packagePrefix = /("(?:[^"\\]|\\.)*")|(?<=^|: )(?:backup|codec|collections|discovery|functions|groups|jwt|logstore|mosaik|pebble|streams|tickets|web): /g;
+
+/**
+ * withoutPackages removes the names of Go packages from an error message, such as "groups: not applied: codec: …".
+ * @param {string} message
+ */
+export function withoutPackages(message) {
+	return message.replace(packagePrefix, "$1");
 }

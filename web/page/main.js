@@ -12,6 +12,7 @@ import { node, nodeList } from "./nodes.js";
 import { overview } from "./overview.js";
 import { emptyState, events, problems } from "./parts.js";
 import { search } from "./search.js";
+import { hasEnded } from "./session.js";
 import { stream, streamList } from "./streams.js";
 
 const byId = (id) => document.getElementById(id);
@@ -88,7 +89,7 @@ function eventList() {
 
 // refresh renders the current state. In a hidden tab it updates only the problem count in the title.
 function refresh() {
-	if (!model) {
+	if (!model || hasEnded()) {
 		return;
 	}
 	const problemCount = model.problems.filter((p) => p.level !== "info").length;
@@ -134,10 +135,13 @@ function updateIcon() {
 	shownLevel = level;
 	const color = { ok: "%231d8a6b", warn: "%23d08700", error: "%23d03a30" }[level];
 	const tile = (x, y, fill) => `<rect x="${x}" y="${y}" width="8" height="8" rx="1.5" fill="${fill}"/>`;
-	document.querySelector("link[rel=icon]").href = `data:image/svg+xml,<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 20 20">${tile(1, 1, "%231d8a6b")}${tile(11, 1, color)}${tile(1, 11, "%235fb49c")}${tile(11, 11, "%231d8a6b")}</svg>`;
+	document.querySelector("link[rel=icon]").setAttribute("href", `data:image/svg+xml,<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 20 20">${tile(1, 1, "%231d8a6b")}${tile(11, 1, color)}${tile(1, 11, "%235fb49c")}${tile(11, 11, "%231d8a6b")}</svg>`);
 }
 
 function navigate() {
+	if (hasEnded()) {
+		return;
+	}
 	const before = route.join("/");
 	route = location.hash.replace(/^#\/?|\?.*/g, "").split("/").filter(Boolean).map((part) => {
 		try {
@@ -157,7 +161,11 @@ function navigate() {
 
 // showTab scrolls the current view's link into view if the navigation overflows.
 function showTab() {
-	byId("nav").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+	const tab = document.querySelector("nav [aria-current]");
+	if (tab) { // scrollIntoView would also scroll the page, because the header lies within its scroll padding.
+		const { left, width } = tab.getBoundingClientRect();
+		tab.parentElement.scrollBy(left + (width - innerWidth) / 2, 0);
+	}
 }
 
 function initTheme() {
@@ -189,6 +197,7 @@ byId("skip").onclick = (event) => {
 addEventListener("hashchange", navigate);
 addEventListener("visibilitychange", refresh);
 addEventListener("resize", () => showTab());
+new ResizeObserver(([bar]) => document.documentElement.style.setProperty("--bar-height", `${bar.contentRect.height}px`)).observe(byId("bar"));
 initTheme();
 arrows(byId("main"));
 search(byId("search"), () => model);

@@ -1,6 +1,8 @@
 // Derives the data for the views from a state: indexes by ID, network-wide totals of streams and functions, and the
 // history of rates.
 
+import { withoutPackages } from "./format.js";
+
 const maxSamples = 90; // per rate history, at about one per second
 const histories = new Map();
 let round = 0;
@@ -17,6 +19,9 @@ export function viewOf({ collection }) {
 
 // Model is a snapshot of the network. The lists in state are never null.
 export class Model {
+	/** @type {Set<string> | undefined} the first words of all names */
+	#names;
+
 	constructor(state) {
 		round++;
 		this.state = state;
@@ -56,10 +61,11 @@ export class Model {
 		}
 	}
 
-	// sentence capitalizes a message unless it starts with a name.
-	sentence(text) {
-		this.names ??= new Set([this.nodes.map((n) => n.label), ...[this.groups, this.streams, this.functions].map((all) => all.map((x) => x.name ?? ""))].flat().map((name) => name.split(" ")[0]));
-		return this.names.has(text.split(/[ ,:]/)[0]) || !/^[a-z]+[ ,:]/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
+	// sentence removes the names of packages from a message, and capitalizes it unless it starts with a name.
+	sentence(message) {
+		const text = withoutPackages(message);
+		this.#names ??= new Set([this.nodes.map((n) => n.label), ...[this.groups, this.streams, this.functions].map((all) => all.map((x) => x.name ?? ""))].flat().map((name) => name.split(" ")[0]));
+		return this.#names.has(text.split(/[ ,:]/)[0]) || !/^[a-z]+[ ,:]/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 	}
 
 	// level returns the highest severity among the problems of a resource: "error", "warn" or "ok".
@@ -79,9 +85,11 @@ class Node {
 		Object.assign(this, node);
 		this.label = nameOf(node);
 		this.mark = ""; // prefix of the ID, set if the name is not unique
-		[this.host, this.program] = split(this.label);
+		const [host, program] = split(this.label);
+		this.host = host;
+		this.program = program;
 		this.up = Boolean(node.answered);
-		this.asked = this.up || node.problem !== "it was not asked yet";
+		this.asked = this.up || node.problem_code !== "not-polled";
 		this.groups = [];
 		this.leads = [];
 	}

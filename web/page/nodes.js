@@ -1,7 +1,7 @@
 // The node views: tiles, a table, and the details of one node.
 
 import { h } from "./dom.js";
-import { count, latency, number, rate, size, span } from "./format.js";
+import { count, isSet, latency, number, rate, size, span } from "./format.js";
 import { nameOf } from "./model.js";
 import { emptyState, eventsPanel, facts, link, mark, nodeLink, panel, problemsPanel, since, table, title } from "./parts.js";
 import { leastFree, storePanels } from "./storage.js";
@@ -118,7 +118,9 @@ export function node(model, id) {
 			h("div", { class: "column" },
 				panel("About", facts([
 					["Uptime", n.up && since(model, n.started)],
-					["Last seen", !n.up && `${since(model, n.seen)} ago`],
+					["Last seen", !n.up && isSet(n.seen) && `${since(model, n.seen)} ago`],
+					["HTTP", n.http && h("code", null, n.http)],
+					["Directory", !n.up && n.stores && h("ul", { class: "plain" }, n.stores.map((store) => h("li", null, h("code", null, store.dir))))],
 					["Version", n.version],
 					["Peers", n.up && count(n.known ?? 0, "node")],
 					["Path from this server", n.up && n.id !== model.state.asker && [path(model, n), " ", latency(n.rtt_ms)]],
@@ -127,7 +129,7 @@ export function node(model, id) {
 					["Addresses", n.addrs.length > 0 && h("ul", { class: "plain" }, n.addrs.map((address) => h("li", null, h("code", null, address))))],
 					["ID", h("code", { class: "full" }, n.id)],
 				])),
-				storePanels(model, n.stores),
+				n.up && storePanels(model, n.stores),
 				eventsPanel(model, resource))),
 	];
 }

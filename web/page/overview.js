@@ -34,7 +34,12 @@ function rest(list) {
 
 function nodeSummary(model) {
 	const down = model.nodes.filter((node) => !node.up && node.asked).length;
-	return down > 0 ? `${model.nodes.length - down} of ${model.nodes.length} up` : `all ${model.nodes.length} up`;
+	if (down > 0) {
+		return `${model.nodes.length - down} of ${model.nodes.length} up`;
+	}
+	// A group that has removed a lost voter no longer names it.
+	const missing = Math.max(0, ...model.groups.filter((g) => !g.replaced).map((g) => (g.voters_expected ?? 0) - g.voters));
+	return missing > 0 ? `${model.nodes.length} up, ${count(missing, "voter")} missing` : `all ${model.nodes.length} up`;
 }
 
 function healthSummary(model) {

@@ -2,8 +2,9 @@
 
 import { h } from "./dom.js";
 import { isSet, number, span, time } from "./format.js";
-import { historyOf } from "./model.js";
+import { historyOf, viewOf } from "./model.js";
 
+const maxLinks = 6; // below a problem or an event
 const words = { ok: "healthy", info: "note", warn: "warning", error: "problem", unknown: "unknown" };
 
 // mark returns a status icon. The level is conveyed by shape, by color and by a label for screen readers.
@@ -90,7 +91,7 @@ export function sparkline(values) {
 
 // resourceLinks links to the resources that a problem or an event concerns.
 function resourceLinks(model, about) {
-	const named = about.slice(0, 6).map((resource) => {
+	const named = about.slice(0, maxLinks).map((resource) => {
 		const [kind, id] = resource.split("/");
 		const name = {
 			nodes: () => model.byNode.get(id)?.label,
@@ -100,7 +101,19 @@ function resourceLinks(model, about) {
 		}[kind]?.();
 		return name && link(resource, name, { key: resource, class: "thing" });
 	});
-	return h("p", { class: "things" }, named, about.length > 6 && h("span", { class: "faint" }, `and ${number(about.length - 6)} more`));
+	return h("p", { class: "things" }, named, about.length > maxLinks && h("span", { class: "faint" }, `and ${number(about.length - maxLinks)} more`));
+}
+
+/**
+ * deadLetterLinks links to the dead letters of the queues and logs that a problem concerns.
+ * @param {import("./model.js").Model} model
+ * @param {string[]} about
+ */
+function deadLetterLinks(model, about) {
+	return h("span", { class: "things" }, model.collections.filter((group) => about.includes(`groups/${group.id}`)).slice(0, maxLinks).map((group) => {
+		const { kind, name } = group.collection;
+		return kind === "queue" ? link(`${viewOf(group)}?state=failed`, `Failed jobs of ${name}`, { class: "thing" }) : link(viewOf(group), `Consumers of ${name}`, { class: "thing" });
+	}));
 }
 
 function problem(model, p, whole) {
@@ -111,7 +124,7 @@ function problem(model, p, whole) {
 			p.why && h("p", { class: "why" }, `${model.sentence(p.why)}${/[.!?]$/.test(p.why) ? "" : "."}`),
 			p.details && h("details", { key: "details" }, h("summary", null, "Details"), p.details.map((line) => h("p", null, line))),
 			whole && p.about.length > 1 && resourceLinks(model, p.about)),
-		h("p", { class: "todo" }, h("b", null, "What to do"), h("span", null, p.todo)),
+		h("p", { class: "todo" }, h("b", null, "What to do"), h("span", null, p.todo), p.code === "dead-letters" && deadLetterLinks(model, p.about)),
 		h("time", { datetime: p.since, title: `since ${time(p.since)}` }, span(model.at - Date.parse(p.since))));
 }
 

@@ -53,7 +53,7 @@ export function search(container, model) {
 	}
 
 	addEventListener("keydown", (event) => {
-		if (event.key === "/" && !event.ctrlKey && !event.metaKey && !event.target.matches("input, textarea, select")) {
+		if (event.key === "/" && !event.ctrlKey && !event.metaKey && !document.activeElement?.matches("input, textarea, select")) {
 			event.preventDefault();
 			input().focus();
 		}

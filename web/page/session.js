@@ -1,9 +1,103 @@
 // The browser's session: which access the page has, signing out, and what happens when the server rejects the token.
 
-/** checkSession shows the login form if the server no longer accepts this browser. Call it after a response with 401. */
+import { h, render } from "./dom.js";
+import { time } from "./format.js";
+import { facts } from "./parts.js";
+
+/** @typedef {{read_only: boolean, access?: {scopes: string[], subject?: string, expires?: string, signed_in?: boolean}}} About */
+
+// Tabs share the login cookie, but their open event streams would outlive a sign-out.
+const otherTabs = new BroadcastChannel("mosaik-session");
+let started = false; // the server has sent this page a state
+let ended = false;
+/** @type {About | undefined} */
+let about;
+
+/** keepSession records that the server has sent a state, and shows the page's access. */
+export function keepSession() {
+	started = true;
+	if (!about) {
+		readAccess();
+	}
+}
+
+/** checkSession ends the session if the server no longer accepts this browser. Call it after a response with 401. */
 export async function checkSession() {
-	const response = await fetch("api/about").catch(() => undefined);
-	if (response?.status === 401) {
+	if (await readAccess() === 401) { // An application's own access control may have rejected only one request.
+		endSession();
+	}
+}
+
+/** endSession removes all data from the page, and loads it again so that the server shows its login form. */
+export function endSession() {
+	if (ended) {
+		return;
+	}
+	ended = true;
+	document.title = "mosaik";
+	// A new body also removes the elements into which requests in flight would render.
+	document.body = document.createElement("body");
+	render(document.body, h("main", { class: "login" }, h("h1", null, "mosaik"),
+		h("form", { onsubmit: (event) => {
+			event.preventDefault();
+			location.reload();
+		} }, h("p", { role: "alert" }, "The server requires a login."), h("button", null, "Sign in"))));
+	if (started) { // A server that serves the page but never its data would cause a loop.
 		location.reload();
 	}
 }
+
+/** hasEnded reports whether endSession has replaced the content of the page. */
+export function hasEnded() {
+	return ended;
+}
+
+/**
+ * readAccess fetches and shows the access of this browser.
+ * @returns {Promise<number | undefined>} the status of the response, if there is one
+ */
+async function readAccess() {
+	try {
+		const response = await fetch("api/about");
+		if (response.ok) {
+			about = await response.json();
+			showAccess();
+		}
+		return response.status;
+	} catch {
+		return undefined; // The feed reports a lost connection.
+	}
+}
+
+async function signOut() {
+	const response = await fetch("sign-out", { method: "POST" }).catch(() => undefined);
+	if (!response?.ok) { // Only the server can delete the cookie.
+		showAccess(`You are still signed in, because the server ${response ? `responded with status ${response.status}` : "does not respond"}. Try again, or close the browser.`);
+		return;
+	}
+	otherTabs.postMessage("signed out");
+	endSession();
+}
+
+/** @param {string} [failure] why signing out has failed */
+function showAccess(failure) {
+	if (ended || !about.access) {
+		return;
+	}
+	const { scopes, subject, expires, signed_in: signedIn } = about.access;
+	const level = about.read_only ? "Read only" : scopes.includes("admin:*") ? "Full access" : scopes.includes("write:*") ? "Read and write" : "Limited writes";
+	render(document.getElementById("access"),
+		h("button", { type: "button", class: "holder", popovertarget: "scopes", title: scopes.join(" ") }, subject && h("b", null, `${subject} `), level),
+		h("div", { id: "scopes", popover: true }, facts([
+			["Access", level],
+			["Token of", subject],
+			["Scopes", h("ul", { class: "plain" }, scopes.map((scope) => h("li", null, h("code", null, scope))))],
+			["Expires", expires && time(expires)],
+		])),
+		signedIn && h("button", { type: "button", id: "sign-out", onclick: signOut }, "Sign out"),
+		failure && h("p", { class: "refused", role: "alert" }, failure));
+}
+
+otherTabs.onmessage = checkSession;
+// Another tab may have changed the token, and the Back button can restore a page from an earlier session.
+addEventListener("visibilitychange", () => started && !document.hidden && checkSession());

@@ -20,7 +20,7 @@ const maxRows = 8;
  */
 export function storagePanel(model) {
 	const rank = (store) => ["error", "warn", "ok"].indexOf(levelOf(store));
-	const stores = model.nodes.flatMap((node) => (node.stores ?? []).map((store) => ({ ...store, node: node.id, key: node.id + store.dir })))
+	const stores = model.nodes.filter((node) => node.up).flatMap((node) => (node.stores ?? []).map((store) => ({ ...store, node: node.id, key: node.id + store.dir })))
 		.sort((a, b) => rank(a) - rank(b) || leastFree([a]) - leastFree([b]));
 	const backups = backupSummary(model);
 	return (stores.length > 0 || backups) && linkedPanel("Storage", "nodes", stores.length > maxRows ? `${maxRows} of ${stores.length}` : "",

@@ -151,3 +151,12 @@ func (set Set) Covers(kind, name string) bool {
 func (set Set) ReadOnly() bool {
 	return !slices.ContainsFunc(set, func(s Scope) bool { return s.access != Read })
 }
+
+// Strings returns the canonical form of each scope.
+func (set Set) Strings() []string {
+	texts := make([]string, len(set))
+	for i, s := range set {
+		texts[i] = s.String()
+	}
+	return texts
+}

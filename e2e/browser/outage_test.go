@@ -1,0 +1,48 @@
+package browser
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/e2e/internal/build"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// The page of "mosaik web" reports a voter that has left the network as one problem, and its link signs the browser in.
+func TestCommandShowsMissingVoter(t *testing.T) {
+	tier.Need(t, tier.CI, "it builds and runs the command")
+	browser, dir := openBrowser(t), t.TempDir()
+	program := filepath.Join(dir, "mosaik")
+	check(build.Programs(program, nil, "./cmd/mosaik"))
+	start := func(command string, args ...string) *proctest.Process {
+		cmd := exec.Command(program, append([]string{command, t.Name(), "--http", "127.0.0.1:0"}, args...)...)
+		cmd.Env = append(os.Environ(), "MOSAIK_SECRET=the-secret-of-this-test-network")
+		return proctest.Start(t, cmd, proctest.MergeStderr())
+	}
+	var last *proctest.Process
+	for _, name := range []string{"db1", "db2", "db3"} {
+		last = start("node", "--name", name, "--data", filepath.Join(dir, name), "--members", "3", "--map", "prices", "--queue", "mails", "--allow-local-users")
+	}
+	address := last.Expect(`serving the page and the API.* url=(\S+)`)[1]
+	page := browser.open(start("web").Expect(`^http\S+token=\S+`)[0])
+	page.shows("Full access")
+	page.wait("two groups with three voters", "[...document.querySelectorAll('.pips')].map((e) => e.textContent).join() === '3,3'")
+	page.wait("three stores", "document.querySelectorAll('[aria-label=Storage] tbody tr').length === 3")
+
+	last.Signal(syscall.SIGTERM) // The node leaves the catalog at once, as it does five minutes after a crash.
+	page.wait("one problem", `((all) => all.length === 1 && /^db3 does not respond\s+It is not in the network[^]*with its key and data/m.test(all[0].innerText)
+	)(document.querySelectorAll('.problem'))`)
+	page.shows("3 of 4 up")
+	page.photograph("outage")
+	check(page.eval("document.querySelector('.problem h3 a').click()", nil))
+	page.wait("the address and the directory", fmt.Sprintf("[%q, %q].every((text) => document.querySelector('[aria-label=About]')?.innerText.includes(text))", address, filepath.Join(dir, "db3")))
+	page.photograph("outage-node")
+	page.expectClean()
+	page.signOut()
+	page.showsLogin("")
+}
