@@ -120,7 +120,7 @@ func (t *tab) photograph(name string) {
 		return
 	}
 	for _, phone := range []bool{true, false} {
-		file, width, scheme := name+"-laptop.png", 1280, "light"
+		file, width, scheme := name+"-laptop.png", 1400, "light"
 		if phone {
 			file, width, scheme = name+"-phone.png", 390, "dark"
 		}

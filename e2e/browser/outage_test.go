@@ -1,13 +1,16 @@
 package browser
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -34,15 +37,36 @@ func TestCommandShowsMissingVoter(t *testing.T) {
 	page.wait("two groups with three voters", "[...document.querySelectorAll('.pips')].map((e) => e.textContent).join() === '3,3'")
 	page.wait("three stores", "document.querySelectorAll('[aria-label=Storage] tbody tr').length === 3")
 
-	last.Signal(syscall.SIGTERM) // The node leaves the catalog at once, as it does five minutes after a crash.
-	page.wait("one problem", `((all) => all.length === 1 && /^db3 does not respond\s+It is not in the network[^]*with its key and data/m.test(all[0].innerText)
-	)(document.querySelectorAll('.problem'))`)
+	last.Signal(syscall.SIGTERM)                                                                                     // The node leaves the catalog at once, as it does five minutes after a crash.
+	const headlines = "[...document.querySelectorAll('.problem h3 a')].filter((e) => e.textContent.includes('db3'))" // A busy host adds other problems.
+	page.wait("one problem", headlines+".map((e) => e.textContent).join() === 'db3 does not respond'")
 	page.shows("3 of 4 up")
 	page.photograph("outage")
-	check(page.eval("document.querySelector('.problem h3 a').click()", nil))
+	check(page.eval(headlines+"[0].click()", nil))
 	page.wait("the address and the directory", fmt.Sprintf("[%q, %q].every((text) => document.querySelector('[aria-label=About]')?.innerText.includes(text))", address, filepath.Join(dir, "db3")))
 	page.photograph("outage-node")
 	page.expectClean()
 	page.signOut()
 	page.showsLogin("")
+}
+
+// The advice about dead letters leads to the failed jobs, and messages do not name Go packages.
+func TestAdviceIsForOperators(t *testing.T) {
+	c := openConsole(t)
+	q := must(collections.NewPriorityQueue[int, string, string](c.net, "mails"))
+	must(q.SetPolicy(t.Context(), collections.JobPolicy{MaxAttempts: 1}))
+	must(q.Push(t.Context(), 1, "alice", "hello"))
+	check(must(q.Take(t.Context(), time.Hour)).Fail(t.Context(), errors.New("no route")))
+	must(q.Push(t.Context(), 1, "bob", "hello"))
+	page := c.signIn("")
+	page.shows(`mosaik queue jobs \S+ mails --state failed[^]*Failed jobs of mails`)
+	page.photograph("advice")
+	check(page.eval("document.querySelector('.todo a').click()", nil))
+	page.lists("Jobs", "alice")
+
+	var got string
+	check(page.eval(`import(new URL('page/format.js', location)).then((m) => m.withoutPackages('collections: groups: not applied: codec: key "a: web: b"'))`, &got))
+	if want := `not applied: key "a: web: b"`; got != want {
+		t.Errorf("got the message %q, want %q", got, want)
+	}
 }

@@ -47,7 +47,7 @@ func TestPictures(t *testing.T) {
 		for _, size := range []struct {
 			name          string
 			width, height int
-		}{{"phone", 390, 844}, {"tablet", 820, 1180}, {"laptop", 1280, 800}, {"large", 1920, 1080}} {
+		}{{"phone", 390, 844}, {"tablet", 820, 1180}, {"laptop", 1400, 900}, {"large", 1920, 1080}} {
 			page.size(size.width, size.height, size.name == "phone")
 			for _, scheme := range []string{"light", "dark"} {
 				page.prefer(scheme)

@@ -116,7 +116,8 @@ func TestHeaderHidesNothing(t *testing.T) {
 	page := openBrowser(t).open(server.URL + "/#/nodes")
 	page.size(390, 844, true)
 	page.wait("the table", "document.querySelectorAll('tbody tr').length === 60")
-	server.Listener.Close()
+	page.must("Network.enable", object{}, nil)
+	page.must("Network.setBlockedURLs", object{"urls": []string{"*/api/*"}}, nil)
 	server.CloseClientConnections()
 	page.shows("No connection")
 	// visible is true if no other element covers the first line of an element.

@@ -1,5 +1,6 @@
 // The base of the clients that read and write one collection through the HTTP API.
 
+import { withoutPackages } from "./format.js";
 import { checkSession } from "./session.js";
 
 const paths = { map: "maps", set: "sets", vec: "lists", cell: "cells", once: "onces", queue: "queues", lock: "locks", log: "logs" };
@@ -134,7 +135,7 @@ async function request(url, method, body, headers) {
  * @param {Response} response
  */
 function messageOf({ value, status }) {
-	const message = value?.message?.replace(/^((mosaik|collections|groups|functions|codec|not applied): )+/, "") || `the server responded with status ${status}`;
+	const message = withoutPackages(value?.message ?? "").replace(/^not applied: /, "") || `the server responded with status ${status}`;
 	return `${message.charAt(0).toUpperCase()}${message.slice(1)}${/[.!?]$/.test(message) ? "" : "."}`;
 }
 

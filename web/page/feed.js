@@ -2,7 +2,7 @@
 // in hidden tabs, because browsers allow only a few connections to one server.
 
 import { time } from "./format.js";
-import { endSession, hasEnded, keepSession } from "./session.js";
+import { endSession, hasEnded, requiresLogin, showSession } from "./session.js";
 
 const idleTimeout = 5000; // ms without a state on an open stream
 const pollInterval = 1000;
@@ -21,7 +21,7 @@ export async function follow(onState, onLost) {
 			received = true;
 			backoff = 500;
 			if (!hasEnded()) {
-				keepSession();
+				showSession();
 				mergeEvents(state);
 				onState(state);
 			}
@@ -110,8 +110,7 @@ async function poll(accept) {
 		} catch {
 			return "the server does not respond";
 		}
-		const redirectedToLogin = response.type === "opaqueredirect"; // Only a proxy redirects this request.
-		if (response.status === 401 || response.status === 403 || redirectedToLogin) {
+		if (requiresLogin(response)) {
 			endSession();
 			return undefined;
 		}

@@ -8,14 +8,12 @@ import { facts } from "./parts.js";
 
 // Tabs share the login cookie, but their open event streams would outlive a sign-out.
 const otherTabs = new BroadcastChannel("mosaik-session");
-let started = false; // the server has sent this page a state
 let ended = false;
 /** @type {About | undefined} */
 let about;
 
-/** keepSession records that the server has sent a state, and shows the page's access. */
-export function keepSession() {
-	started = true;
+/** showSession shows the page's access in the header, unless it is there already. */
+export function showSession() {
 	if (!about) {
 		readAccess();
 	}
@@ -29,7 +27,7 @@ export async function checkSession() {
 }
 
 /** endSession removes all data from the page, and loads it again so that the server shows its login form. */
-export function endSession() {
+export async function endSession() {
 	if (ended) {
 		return;
 	}
@@ -42,9 +40,18 @@ export function endSession() {
 			event.preventDefault();
 			location.reload();
 		} }, h("p", { role: "alert" }, "The server requires a login."), h("button", null, "Sign in"))));
-	if (started) { // A server that serves the page but never its data would cause a loop.
+	const page = await fetch("./", { method: "HEAD", redirect: "manual" }).catch(() => undefined);
+	if (page && requiresLogin(page)) { // A server that serves the page but not its data would cause a loop.
 		location.reload();
 	}
+}
+
+/**
+ * requiresLogin reports whether a response denies this browser. Only a proxy with its own login redirects the page's requests.
+ * @param {Response} response of a request that does not follow redirects
+ */
+export function requiresLogin(response) {
+	return response.status === 401 || response.status === 403 || response.type === "opaqueredirect";
 }
 
 /** hasEnded reports whether endSession has replaced the content of the page. */
@@ -100,4 +107,4 @@ function showAccess(failure) {
 
 otherTabs.onmessage = checkSession;
 // Another tab may have changed the token, and the Back button can restore a page from an earlier session.
-addEventListener("visibilitychange", () => started && !document.hidden && checkSession());
+addEventListener("visibilitychange", () => about && !document.hidden && checkSession());
