@@ -128,6 +128,10 @@ func TestSignIn(t *testing.T) {
 		}
 		c.want(200, `"access":{"scopes":["admin:*"],"signed_in":true}`, "GET", "ops/api/about", "", "Cookie", cookie)
 		c.want(403, "cross-origin", "POST", "ops/sign-out", "", "Cookie", cookie, "Sec-Fetch-Site", "cross-site")
+		// A page on another port of the host is on the same site, so its images have the cookie.
+		if res, _ := c.do("GET", "ops/?token=wrong", "", "Cookie", cookie, "Sec-Fetch-Site", "same-site", "Sec-Fetch-Mode", "no-cors"); res.StatusCode != 403 || len(res.Cookies()) > 0 {
+			t.Errorf("a login by another origin: got %s %v, want 403 and no cookies", res.Status, res.Cookies())
+		}
 		for _, end := range []struct {
 			method, path string
 			status       int

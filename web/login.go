@@ -55,6 +55,10 @@ func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
 	if text == "" || !s.options.usesTokens() {
 		return false
 	}
+	if err := s.checkOrigin(r); err != nil { // Otherwise an image on another origin could end the session.
+		writeError(w, toProblem(err))
+		return true
+	}
 	token, err := s.checkLogin(r, text)
 	// The previous session also ends after a failure, because it may have more access than the user now expects.
 	s.deleteLoginCookies(w, r)
