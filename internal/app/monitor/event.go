@@ -31,7 +31,12 @@ func (an *Analyzer) logEvent(now time.Time, e Event) {
 type nodeHistory struct {
 	joined, responded time.Time
 	response          *status.Node // the latest response; nil if the node has never responded
+	member            time.Time    // the latest round in which a group has listed the node as a member
 }
+
+// memberMemory is how long the history of a node outlasts its last mention as a member. While no other member responds, the
+// groups of a lost node are missing from the rounds.
+const memberMemory = 10 * time.Minute
 
 // trackNodes records events for nodes that have joined, left or restarted.
 func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
@@ -81,13 +86,7 @@ func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 			v.histories[a.ID] = l
 		}
 	}
-	for _, g := range v.Groups { // A member outlasts its node in the catalog.
-		for _, m := range g.Members {
-			if _, listed := an.nodes[m.ID]; !listed {
-				v.histories[m.ID] = an.histories[m.ID]
-			}
-		}
-	}
+	an.keepLostMembers(v)
 	an.histories = v.histories
 	if first {
 		if len(joined) > 0 {
@@ -99,6 +98,25 @@ func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 	an.logNodeEvents(v, "restarted", restarted, "was restarted", "nodes were restarted", "")
 	an.logNodeEvents(v, "left", left, "left", "nodes left", "graceful shutdown")
 	an.logNodeEvents(v, "left", unresponsive, "expired from the catalog", "nodes expired from the catalog", "no heartbeats were received")
+}
+
+// keepLostMembers adds the members that are no longer in the catalog to the histories of a round.
+func (an *Analyzer) keepLostMembers(v *view) {
+	for p, l := range an.histories {
+		if _, listed := v.histories[p]; !listed && v.at.Sub(l.member) < memberMemory {
+			v.histories[p] = l
+		}
+	}
+	for _, g := range v.Groups {
+		for _, m := range g.Members {
+			l, ok := v.histories[m.ID]
+			if !ok {
+				l = an.histories[m.ID]
+			}
+			l.member = v.at
+			v.histories[m.ID] = l
+		}
+	}
 }
 
 func (an *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, one, many, reason string) {

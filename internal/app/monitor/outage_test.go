@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -79,6 +80,28 @@ func TestLongOutageOfVoter(t *testing.T) {
 	f.after(time.Minute)
 	f.after(8 * time.Second)
 	f.expectHeadlines(t, "without a quorum", "there is no quorum without db2 and db3 for 8s", "db3 does not respond for 7m8s", "db2 does not respond for 8s")
+}
+
+// A poll to which no member responds does not erase what identifies a lost voter.
+func TestLostVoterOutlastsFailedPoll(t *testing.T) {
+	t.Parallel()
+	f := newStoreFixture()
+	lost := f.node("db3")
+	f.nodes = f.nodes[:2]
+	f.after(time.Hour)
+	for _, problem := range []reason.Reason{reason.New(status.CodeUnreachable, "timed out"), {}} {
+		f.node("db1").problem, f.node("db2").problem = problem, problem
+		f.after(5 * time.Second)
+	}
+	if n := f.state.Nodes[2]; n.HTTP != lost.HTTP || len(n.Stores) != 1 {
+		t.Errorf("the lost node is %+v", n)
+	}
+
+	f.eachGroup(func(g *status.Group) { g.Members, g.Voters = g.Members[:2], 2 })
+	f.after(time.Hour)
+	if n := len(f.analyzer.histories); n != 2 {
+		t.Errorf("after the removal of the voter, the analyzer remembers %d nodes, want 2", n)
+	}
 }
 
 // A voter that its groups have removed is one problem before and after the catalog has forgotten it.
