@@ -3,25 +3,21 @@ package browser
 import (
 	"crypto/x509"
 	"encoding/pem"
-	"net"
+	"fmt"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/e2e/internal/nginx"
 )
 
 // startNginx runs the configuration of docs/operate/proxy.md with TLS in front of the server at upstream, and returns the URL
 // of the page. The certificate is self-signed.
 func startNginx(t *testing.T, upstream string) string {
 	t.Helper()
-	program, dir := tier.Tool(t, "nginx"), t.TempDir()
 	found := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(must(os.ReadFile("../../docs/operate/proxy.md")))
 	if found == nil {
 		t.Fatal("the manual has no configuration for nginx")
@@ -31,32 +27,15 @@ func startNginx(t *testing.T, upstream string) string {
 	cert := donor.TLS.Certificates[0]
 	chain := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Certificate[0]})
 	key := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(cert.PrivateKey))})
-	check(os.WriteFile(filepath.Join(dir, "tls.pem"), append(chain, key...), 0o600))
+	file := filepath.Join(t.TempDir(), "tls.pem")
+	check(os.WriteFile(file, append(chain, key...), 0o600))
 
-	listener := must(net.Listen("tcp", "127.0.0.1:0")) // finds a free port
-	address := listener.Addr().String()
-	config := regexp.MustCompile(`host\d:7070`).ReplaceAllString(string(found[1]), upstream)
-	config = strings.Replace(config, "listen 80;", "listen "+address+" ssl; ssl_certificate tls.pem; ssl_certificate_key tls.pem;", 1)
-	if !strings.Contains(config, address) || !strings.Contains(config, upstream) {
-		t.Fatalf("the manual has unexpected addresses:\n%s", config)
-	}
-	check(os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(`daemon off; master_process off; pid nginx.pid; events {}
-		http {
-			access_log off;
-			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-			`+config+"}"), 0o600))
-	listener.Close()
-	nginx := proctest.Start(t, exec.Command(program, "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
-	for deadline := time.After(proctest.Timeout); ; {
-		if _, err := os.Stat(filepath.Join(dir, "nginx.pid")); err == nil { // nginx writes it when it listens
-			return "https://" + address + "/mosaik/"
+	return "https://" + nginx.Start(t, func(address string) string {
+		config := regexp.MustCompile(`host\d:7070`).ReplaceAllString(string(found[1]), upstream)
+		config = strings.Replace(config, "listen 80;", fmt.Sprintf("listen %s ssl; ssl_certificate %q; ssl_certificate_key %[2]q;", address, file), 1)
+		if !strings.Contains(config, address) || !strings.Contains(config, upstream) {
+			t.Fatalf("the manual has unexpected addresses:\n%s", config)
 		}
-		select {
-		case <-nginx.Exited():
-			t.Fatal("nginx has exited")
-		case <-deadline:
-			t.Fatal("nginx does not start")
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+		return config
+	}) + "/mosaik/"
 }

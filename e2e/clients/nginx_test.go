@@ -3,18 +3,15 @@ package clients
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/e2e/internal/nginx"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -66,32 +63,9 @@ func roundRobin(t *testing.T, directives string, urls ...string) string {
 // runNginx runs nginx with directives for its http block and for its only server, and returns the server's URL.
 func runNginx(t *testing.T, upstreams, server string) string {
 	t.Helper()
-	program := tier.Tool(t, "nginx")
-	listener, err := net.Listen("tcp", "127.0.0.1:0") // finds a free port
-	check(t, err)
-	dir := t.TempDir()
-	config := fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; events {}
-		http {
-			access_log off;
-			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-			%s server { listen %s; %s }
-		}`, upstreams, listener.Addr(), server)
-	check(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600))
-	listener.Close()
-	nginx := proctest.Start(t, exec.Command(program, "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
-	for deadline := time.After(proctest.Timeout); ; {
-		if _, err := os.Stat(filepath.Join(dir, "nginx.pid")); err == nil { // nginx writes it when it listens
-			break
-		}
-		select {
-		case <-nginx.Exited():
-			t.Fatal("nginx has exited")
-		case <-deadline:
-			t.Fatal("nginx does not start")
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-	return "http://" + listener.Addr().String()
+	return "http://" + nginx.Start(t, func(address string) string {
+		return fmt.Sprintf("%s server { listen %s; %s }", upstreams, address, server)
+	})
 }
 
 // request sends a request, with a bearer token unless that is empty, and returns the status and the body of the response.

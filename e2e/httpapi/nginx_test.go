@@ -5,18 +5,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/e2e/internal/nginx"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
@@ -24,43 +22,22 @@ import (
 // startNginx runs the configuration of docs/operate/proxy.md in front of three servers, and returns the URL of the API.
 func startNginx(t *testing.T, servers []*httptest.Server) string {
 	t.Helper()
-	program := tier.Tool(t, "nginx")
 	manual, err := os.ReadFile("../../docs/operate/proxy.md")
 	check(t, err)
 	found := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(manual)
 	if found == nil {
 		t.Fatal("the manual has no configuration for nginx")
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0") // finds a free port
-	check(t, err)
-	address := listener.Addr().String()
-	config := strings.Replace(string(found[1]), "listen 80;", "listen "+address+";", 1)
-	for i, s := range servers {
-		config = strings.Replace(config, fmt.Sprintf("host%d:7070", i+1), s.Listener.Addr().String(), 1)
-	}
-	if !strings.Contains(config, address) || strings.Contains(config, ":7070 ") {
-		t.Fatalf("the manual has unexpected addresses:\n%s", config)
-	}
-	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(`daemon off; master_process off; pid nginx.pid; events {}
-		http {
-			access_log off;
-			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-			`+config+"}"), 0o600))
-	listener.Close()
-	nginx := proctest.Start(t, exec.Command(program, "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
-	for deadline := time.After(proctest.Timeout); ; {
-		if _, err := os.Stat(filepath.Join(dir, "nginx.pid")); err == nil { // nginx writes it when it listens
-			return "http://" + address + "/mosaik/api/"
+	return "http://" + nginx.Start(t, func(address string) string {
+		config := strings.Replace(string(found[1]), "listen 80;", "listen "+address+";", 1)
+		for i, s := range servers {
+			config = strings.Replace(config, fmt.Sprintf("host%d:7070", i+1), s.Listener.Addr().String(), 1)
 		}
-		select {
-		case <-nginx.Exited():
-			t.Fatal("nginx has exited")
-		case <-deadline:
-			t.Fatal("nginx does not start")
-		case <-time.After(5 * time.Millisecond):
+		if !strings.Contains(config, address) || strings.Contains(config, ":7070 ") {
+			t.Fatalf("the manual has unexpected addresses:\n%s", config)
 		}
-	}
+		return config
+	}) + "/mosaik/api/"
 }
 
 // caller sends requests as the manual recommends.
