@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,13 +44,6 @@ func (t *tab) doubleClick(label string) {
 	t.mouse(p, 1, time.Now())
 	time.Sleep(150 * time.Millisecond)
 	t.mouse(p, 2, time.Now())
-}
-
-// write replaces the text of a field without submitting it.
-func (t *tab) write(selector, text string) {
-	t.t.Helper()
-	t.wait(selector, fmt.Sprintf("((e) => e?.readOnly === false && !e.focus() && !e.select())(document.querySelector(%q))", selector))
-	t.must("Input.insertText", object{"text": text}, nil)
 }
 
 // showsInWindow waits until an element that a selector matches is completely in the window, and its text matches a pattern.
@@ -348,7 +342,8 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 		page.lists("Jobs", "f020")
 		page.enter("input[name=key]", "")
 		page.shows("Failed jobs[^]*f016")
-		check(page.eval("window.old = true; location.reload()", nil))
+		check(page.eval("window.old = true", nil))
+		page.must("Page.reload", object{}, nil)
 		page.wait("the new page", "!window.old")
 		page.shows("Failed jobs[^]*f016")
 	})
@@ -453,6 +448,31 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 		defer c.intercept.Store(nil)
 		page.visit("collections/map/options")
 		page.aim("Edit k000")
+	})
+
+	run("retry after a visit to another view", func(t *testing.T) {
+		list := must(collections.NewVec[string](c.net, "retry", collections.ExpectMembers(1)))
+		c.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method != http.MethodPost {
+				next.ServeHTTP(w, r)
+				return
+			}
+			next.ServeHTTP(httptest.NewRecorder(), r)
+			http.Error(w, "The proxy has lost the response.", http.StatusBadGateway)
+		}))
+		defer c.intercept.Store(nil)
+		page.visit("collections/vec/retry")
+		page.enter(".add [name=value]", "once")
+		page.shows("It is safe to retry")
+		c.intercept.Store(nil)
+		page.visit("nodes")
+		page.visit("collections/vec/retry")
+		page.click("Add")
+		page.shows("Added the element")
+		check(list.Strong(ctx))
+		if list.Len() != 1 {
+			t.Errorf("the list has %d elements, want 1", list.Len())
+		}
 	})
 
 	run("pages of jobs", func(t *testing.T) {

@@ -83,12 +83,17 @@ func (t *tab) lists(panel, ids string) {
 		"^"+strings.ReplaceAll(ids, "…", ".*")+"$", panel))
 }
 
+// write replaces the text of a field without submitting it. It waits until no action or dialog blocks the field.
+func (t *tab) write(selector, text string) {
+	t.t.Helper()
+	t.wait(selector, fmt.Sprintf("((e) => e?.readOnly === false && !e.focus() && document.activeElement === e && !e.select())(document.querySelector(%q))", selector))
+	t.must("Input.insertText", object{"text": text}, nil)
+}
+
 // enter replaces the text of an input and presses Enter.
 func (t *tab) enter(selector, text string) {
 	t.t.Helper()
-	t.wait(selector, fmt.Sprintf("document.querySelector(%q)?.readOnly === false", selector))
-	check(t.eval(fmt.Sprintf("{ const e = document.querySelector(%q); e.focus(); e.select(); }", selector), nil))
-	t.must("Input.insertText", object{"text": text}, nil)
+	t.write(selector, text)
 	t.press("Enter")
 }
 

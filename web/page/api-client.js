@@ -166,10 +166,23 @@ export class ApiClient {
 		this.path = `api/${this.resource}`;
 		this.drafts = drafts.get(this.resource) ?? {};
 		drafts.set(this.resource, this.drafts);
+		if (!this.drafts.key && !this.drafts.value && !this.drafts.edit) { // Without a draft, no write is a retry.
+			this.attempt = undefined;
+		}
 		this.reads = 0;
 		this.readTime = 0;
 		this.visibilityListener = () => this.onVisibilityChange();
 		addEventListener("visibilitychange", this.visibilityListener);
+	}
+
+	// attempt is the latest write while its result is unknown. It stays with the drafts, so that it also protects their retry
+	// in a later view.
+	get attempt() {
+		return this.drafts.attempt;
+	}
+
+	set attempt(attempt) {
+		this.drafts.attempt = attempt;
 	}
 
 	/**
