@@ -37,12 +37,13 @@ func TestCommandShowsMissingVoter(t *testing.T) {
 	page.wait("two groups with three voters", "[...document.querySelectorAll('.pips')].map((e) => e.textContent).join() === '3,3'")
 	page.wait("three stores", "document.querySelectorAll('[aria-label=Storage] tbody tr').length === 3")
 
-	last.Signal(syscall.SIGTERM)                                                                                     // The node leaves the catalog at once, as it does five minutes after a crash.
-	const headlines = "[...document.querySelectorAll('.problem h3 a')].filter((e) => e.textContent.includes('db3'))" // A busy host adds other problems.
-	page.wait("one problem", headlines+".map((e) => e.textContent).join() === 'db3 does not respond'")
-	page.shows("3 of 4 up")
+	last.Signal(syscall.SIGTERM) // The node leaves the catalog at once, as it does five minutes after a crash.
+	// A busy host adds and removes other problems at any time.
+	const headlines = "[...document.querySelectorAll('.problem h3 a')].filter((e) => e.textContent.includes('db3'))"
+	const oneProblem = headlines + ".map((e) => e.textContent).join() === 'db3 does not respond'"
+	page.wait("one problem", oneProblem+" && document.body.innerText.includes('3 of 4 up')")
 	page.photograph("outage")
-	check(page.eval(headlines+"[0].click()", nil))
+	page.wait("the link to the node", oneProblem+" && "+clicked(headlines+"[0]"))
 	page.wait("the address and the directory", fmt.Sprintf("[%q, %q].every((text) => document.querySelector('[aria-label=About]')?.innerText.includes(text))", address, filepath.Join(dir, "db3")))
 	page.photograph("outage-node")
 	page.expectClean()
@@ -61,7 +62,7 @@ func TestAdviceIsForOperators(t *testing.T) {
 	page := c.signIn("")
 	page.shows(`mosaik queue jobs \S+ mails --state failed[^]*Failed jobs of mails`)
 	page.photograph("advice")
-	check(page.eval("document.querySelector('.todo a').click()", nil))
+	page.wait("the link to the failed jobs", clicked("document.querySelector('.todo a')"))
 	page.lists("Jobs", "alice")
 
 	var got string
