@@ -57,8 +57,10 @@ func (le *localEntry) signDeparture() *wire.Departure {
 
 // notifyNeighbor sends the departure over a link, and closes the link. If the link ends by itself, the neighbor may not
 // have read it, so the departure is sent again. That happens if two nodes have just dialed each other.
+//
+// A transient node does not linger, because its user waits for the exit. It asks for an acknowledgment instead.
 func (d *Discovery) notifyNeighbor(ctx context.Context, n *neighbor, updates wire.Updates) {
-	sent := n.w.Append(ctx, updates.Append) == nil && d.linger(ctx, n)
+	sent := !d.env.Transient && n.w.Append(ctx, updates.Append) == nil && d.linger(ctx, n)
 	if !sent && d.store.known(n.peer) {
 		d.notify(ctx, n.peer, updates)
 	}

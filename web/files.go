@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -31,8 +32,9 @@ var contentTypes = map[string]string{
 	".webmanifest": "application/manifest+json", ".woff2": "font/woff2", ".py": "text/x-python; charset=utf-8",
 }
 
-// files holds the static files by their path relative to the prefix. The index page has the empty path.
-var files = readFiles()
+// files returns the static files by their path relative to the prefix. The index page has the empty path. They are read on
+// demand, because most runs of the command serve none.
+var files = sync.OnceValue(readFiles)
 
 func readFiles() map[string]*file {
 	all := make(map[string]*file)

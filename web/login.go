@@ -151,7 +151,7 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 		writeLogin(w, http.StatusOK, "The login failed: "+err.Error())
 		return
 	}
-	files[""].serve(w, r)
+	files()[""].serve(w, r)
 }
 
 // writeLogin writes the login page. failure is empty if the user has not entered a token.

@@ -45,8 +45,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case s.handleCORS(w, r):
 		return
-	case isSafeMethod(r.Method) && relPath != "" && files[relPath] != nil:
-		files[relPath].serve(w, r)
+	case isSafeMethod(r.Method) && relPath != "" && files()[relPath] != nil:
+		files()[relPath].serve(w, r)
 		return
 	case isSafeMethod(r.Method) && relPath == "" && s.signIn(w, r):
 		return
