@@ -147,8 +147,16 @@ func (w *ClientWhen) Offline(ctx context.Context) error { return w.client.AwaitO
 // fetchValue reads the value of one element.
 func fetchValue[V any](ctx context.Context, c client.Handle, q client.RowQuery) (out Outcome[V], err error) {
 	f, err := c.Fetch(ctx, q)
+	if err != nil {
+		return out, err
+	}
+	return valueOutcome[V](f)
+}
+
+// valueOutcome decodes the value of an element that may be missing.
+func valueOutcome[V any](f *client.Fetched) (out Outcome[V], err error) {
 	out.Version = f.Version
-	if err == nil && f.Found {
+	if f.Found {
 		err = f.Decode(nil, nil, &out.Value)
 		out.OK = err == nil
 	}

@@ -52,6 +52,27 @@ func (m *MapClient[K, V]) Lookup(ctx context.Context, key K) (Outcome[V], error)
 	return fetchValue[V](ctx, m.core, client.RowQuery{Key: &key})
 }
 
+// GetMany is like Lookup for several keys, which it reads at one point in time. It returns one outcome for each key, in the
+// same order. It fails with groups.ErrTooLarge for more than 10,000 keys, or if several entries together exceed 4 MiB.
+// It fails with groups.ErrUnsupportedByMember at a member that runs v0.14.
+func (m *MapClient[K, V]) GetMany(ctx context.Context, keys ...K) ([]Outcome[V], error) {
+	pointers := make([]any, len(keys))
+	for i := range keys {
+		pointers[i] = &keys[i]
+	}
+	fetched, err := m.core.FetchKeys(ctx, pointers)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Outcome[V], len(keys))
+	for i := range fetched {
+		if all[i], err = valueOutcome[V](&fetched[i]); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
 func decodeKeyValue[K, V any](_ int, f *client.Fetched) (e KeyValue[K, V], err error) {
 	err = f.Decode(&e.Key, nil, &e.Value)
 	return e, err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // outcome is the response to a write. See [collections.Outcome].
@@ -44,6 +45,7 @@ type entries struct {
 	Entries []entry             `json:"entries"`
 	Next    *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
 	Version collections.Version `json:"version"`
+	Missing []int               `json:"missing,omitempty"` // positions in the keys parameter that have no entry
 }
 
 // Query parameters shared by several kinds of collections.
@@ -52,6 +54,7 @@ var (
 	ttlParam    = param{"ttl", durationParam, "Time to live (TTL). The entry expires after this duration."}
 	prefixParam = param{"prefix", stringParam, "Return only keys with this prefix."}
 	afterParam  = param{"after", stringParam, "Start after this key. Pass the next field of the previous page."}
+	keysParam   = param{"keys", stringParam, "A JSON array of keys to read at one point in time, instead of a page. The entries have the order of the array, and missing has the positions of the other keys."}
 	limitParam  = param{"limit", intParam, "Page size. The default is 1000 and the maximum is 10000."}
 )
 
@@ -64,7 +67,7 @@ func mapRoutes() []*route {
 	return []*route{
 		mapKind.listRoute(),
 		{method: "GET", path: "api/maps/{name}", summary: "List entries in key order", serve: listMap, response: entries{},
-			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
+			params: []param{prefixParam, afterParam, limitParam, keysParam, strongParam, timeoutParam}},
 		{method: "GET", path: "api/maps/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonMap], response: anyValue{},
 			params: []param{strongParam, timeoutParam}},
 		{method: "PUT", path: "api/maps/{name}/{key}", summary: "Set the value of a key", serve: putEntry, request: anyValue{}, response: outcome{}, conditional: true,
@@ -83,6 +86,9 @@ func mapRoutes() []*route {
 }
 
 func listMap(ctx context.Context, c *call) (response, error) {
+	if c.params.hasAny(keysParam) {
+		return getEntries(ctx, c)
+	}
 	query, err := c.pageQuery()
 	if err != nil {
 		return response{}, err
@@ -94,6 +100,36 @@ func listMap(ctx context.Context, c *call) (response, error) {
 	}
 	if page.More {
 		out.Next = new(keyString(page.Items[len(page.Items)-1].Key))
+	}
+	return response{value: out}, err
+}
+
+// getEntries reads the entries that the keys parameter selects.
+func getEntries(ctx context.Context, c *call) (response, error) {
+	if c.params.hasAny(prefixParam, afterParam, limitParam) {
+		return response{}, invalidf(keysParam.name, "keys cannot be combined with prefix, after or limit")
+	}
+	list, err := jsonvalue.Canonical(nil, []byte(queryParam(c.params, keysParam.name, "")))
+	if err != nil || !jsonvalue.Raw(list).IsArray() {
+		return response{}, invalidf(keysParam.name, `keys must be a JSON array such as ["a","b"]`)
+	}
+	var keys []collections.JSON
+	for _, element := range jsonvalue.Raw(list).Elements() {
+		key, err := parseKey(c.collection.types.Keys, keyString(collections.JSON(element)))
+		if err != nil {
+			return response{}, err
+		}
+		keys = append(keys, key)
+	}
+	found, err := handleOf[*jsonMap](c).GetMany(ctx, keys...)
+	out := entries{Entries: make([]entry, 0, len(found))}
+	for i, x := range found {
+		out.Version = x.Version
+		if x.OK {
+			out.Entries = append(out.Entries, entry{rawJSON(keys[i]), rawJSON(x.Value)})
+		} else {
+			out.Missing = append(out.Missing, i)
+		}
 	}
 	return response{value: out}, err
 }

@@ -3570,6 +3570,21 @@ class MosaikMap extends Collection {
   }
 
   /**
+   * Return the values of several keys at one point in time, in the same order, with undefined for a missing key. The keys
+   * must fit into a URL, and the entries into 4 MiB.
+   * @param {Iterable<any>} keys @param {ReadOptions} [options] @returns {Promise<(T | undefined)[]>}
+   */
+  async getMany(keys, { strong = true, signal, ...unknown } = {}) {
+    rejectUnknownOptions("getMany", unknown);
+    if (typeof keys === "string") throw invalid("keys", "keys must be an array of keys, not a string");
+    const texts = [...keys].map((key) => keyText(key));
+    const query = { keys: JSON.stringify(texts), strong: `${strong}` };
+    const page = await this._transport.ask({ method: "GET", path: this._path, query, signal });
+    const [entries, missing] = [page.entries.values(), new Set(page.missing)];
+    return texts.map((_, i) => (missing.has(i) ? undefined : entries.next().value.value));
+  }
+
+  /**
    * Set the value of a key. It expires after ttl, unless that is 0.
    * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
    */

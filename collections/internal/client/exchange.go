@@ -148,6 +148,9 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 }
 
 func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange.Exchange, class remote.Class, each func() bool) (err error) {
+	if _, readsKeys := x.(*exchange.ReadKeys); readsKeys && s.MemberHasPreviousLimit() {
+		return fmt.Errorf("collections: %w: a member that runs v0.14 cannot read several keys; upgrade all members", groups.ErrUnsupportedByMember)
+	}
 	if w, isWrite := x.(*exchange.Write); isWrite {
 		if err := checkSize(w, s); err != nil {
 			return err

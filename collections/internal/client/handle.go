@@ -32,6 +32,9 @@ type Handle interface {
 	// Fetch reads one element. The result is never nil.
 	Fetch(context.Context, RowQuery) (*Fetched, error)
 
+	// FetchKeys reads the elements of a table with the given keys from one state. Each key is a pointer, as in RowQuery.
+	FetchKeys(ctx context.Context, keys []any) ([]Fetched, error)
+
 	// Pages reads pages and calls add for their elements, until add returns false, the elements end, or next returns false
 	// after a page. It returns the last page without its items.
 	Pages(ctx context.Context, r PageRequest, add func(position int, f *Fetched) bool, next func() bool) (Page, error)

@@ -68,6 +68,51 @@ func (cl *Client) Fetch(ctx context.Context, q RowQuery) (*Fetched, error) {
 	return &Fetched{cl.NewRow(x.Row.Key, x.Row.Priority, x.Row.Value.Data, x.Type), x.Row, x.Found, x.Version}, nil
 }
 
+// FetchKeys implements Handle.
+func (cl *Client) FetchKeys(ctx context.Context, keys []any) (_ []Fetched, err error) {
+	if err := cl.Prepare(ctx); err != nil {
+		return nil, err
+	}
+	x := &exchange.ReadKeys{Keys: make([]string, len(keys)), Stale: exchange.IsStale(ctx), Version: cl.Version()}
+	if cl.Types.Current.Load() != nil { // a collection without types is empty
+		err = cl.readKeys(ctx, x, keys)
+	}
+	if err != nil {
+		return nil, err
+	}
+	all, rows := make([]Fetched, len(keys)), x.Rows
+	for i, key := range x.Keys {
+		all[i].Version = x.Version
+		if len(rows) > 0 && rows[0].Key == key {
+			all[i].Row, all[i].Found = cl.RowOf(&x.Schema, key, rows[0].Priority, rows[0].Value), true
+			rows = rows[1:]
+		}
+	}
+	return all, nil
+}
+
+// readKeys encodes the keys into x, and performs it.
+func (cl *Client) readKeys(ctx context.Context, x *exchange.ReadKeys, keys []any) (err error) {
+	size := 0
+	for i, key := range keys {
+		if x.Keys[i], err = cl.Types.EncodeKey(key); err != nil {
+			return fault.NotApplied(err)
+		}
+		size += len(x.Keys[i])
+	}
+	if len(keys) > exchange.MaxPageLimit || size > exchange.MaxPageBytes {
+		return fmt.Errorf("collections: %w (the limit is %d keys with %d bytes)", groups.ErrTooLarge, exchange.MaxPageLimit, exchange.MaxPageBytes)
+	}
+	if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+		return err
+	}
+	cl.learnSchema(&x.Schema)
+	if mismatch := cl.Types.CheckSchema(&x.Schema); mismatch != nil {
+		return fault.NotApplied(mismatch)
+	}
+	return nil
+}
+
 // PageRequest is the untyped form of a PageQuery or a JobQuery. The fields of type any point to the caller's keys, or are
 // nil.
 type PageRequest struct {

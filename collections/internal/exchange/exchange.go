@@ -51,6 +51,7 @@ const (
 
 	methodSchedules method = 20
 	methodAwaitPush method = 21
+	methodKeys      method = 22
 
 	MethodLogLocate       method = 32
 	methodLogRead         method = 33
@@ -88,6 +89,7 @@ var Methods = map[method]func() Exchange{
 
 	methodSchedules: func() Exchange { return new(ReadSchedules) },
 	methodAwaitPush: func() Exchange { return new(AwaitPush) },
+	methodKeys:      func() Exchange { return new(ReadKeys) },
 
 	MethodLogLocate:       func() Exchange { return new(LogLocate) },
 	methodLogRead:         func() Exchange { return &LogRead{new(logread.Batch)} },

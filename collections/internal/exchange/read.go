@@ -233,6 +233,29 @@ func (x *ReadRow) Result() Reply {
 	return Reply{replica.Result{OK: x.Found, Value: x.Row.Value}, x.Type}
 }
 
+// ReadKeys reads several rows of a table from one state. Members of v0.14 do not serve it.
+type ReadKeys struct {
+	Keys  []string
+	Stale bool
+
+	Schema  replica.Schema
+	Rows    []replica.JobRow // those that exist, in the order of Keys
+	Version groups.Index
+}
+
+func (*ReadKeys) method() method { return methodKeys }
+
+func (x *ReadKeys) request(c *wirefmt.Coder) {
+	wirefmt.List(c, &x.Keys, MaxPageLimit, 1, func(key *string, c *wirefmt.Coder) { c.Text(key, maxWireText) })
+	c.Bool(&x.Stale)
+}
+
+func (x *ReadKeys) response(c *wirefmt.Coder) {
+	x.Schema.Fields(c)
+	wirefmt.List(c, &x.Rows, MaxPageLimit, 1, (*replica.JobRow).Fields)
+	wirefmt.Uint(c, &x.Version)
+}
+
 // counter is a number that a ReadCounter reads.
 type counter uint8
 

@@ -31,6 +31,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveDescribe(ctx, m, x)
 	case *exchange.ReadRow:
 		return serveRow(ctx, m, x)
+	case *exchange.ReadKeys:
+		return serveKeys(ctx, m, x)
 	case *exchange.ReadCounter:
 		return serveCounter(ctx, m, x)
 	case *exchange.Watch:
@@ -220,6 +222,27 @@ func serveRow(ctx context.Context, m *member, x *exchange.ReadRow) error {
 		}
 		x.Type, x.Version = data.Schema().Type(x.Row.Value.Type), groups.Index(data.Applied().Version)
 	}), consistencyOf(x.Stale))
+}
+
+func serveKeys(ctx context.Context, m *member, x *exchange.ReadKeys) error {
+	if m.Kind.Rows != replica.KindTable {
+		return fault.NotApplied(fmt.Errorf("a %s has no table", m.Kind.Name))
+	}
+	size := 0
+	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
+		x.Schema, x.Version = *sm.data.Schema(), groups.Index(sm.data.Applied().Version)
+		x.Rows, size = nil, 0
+		now := m.Now()
+		for _, key := range x.Keys {
+			if row, ok := sm.data.Table().Get(key); ok && (row.Expires == 0 || row.Expires > now) {
+				x.Rows, size = append(x.Rows, replica.JobRow{Row: row}), size+len(row.Key)+len(row.Value.Data)
+			}
+		}
+	}), consistencyOf(x.Stale))
+	if err == nil && size > exchange.MaxPageBytes && len(x.Rows) > 1 {
+		return fmt.Errorf("collections: %w (the entries have %d bytes, and the limit is %d; read fewer keys)", groups.ErrTooLarge, size, exchange.MaxPageBytes)
+	}
+	return err
 }
 
 func findInList(x *exchange.ReadRow, data *replica.Replica) {

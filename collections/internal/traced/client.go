@@ -58,6 +58,11 @@ func (h *clientHandle) Fetch(ctx context.Context, q client.RowQuery) (_ *client.
 	return h.Handle.Fetch(ctx, q)
 }
 
+func (h *clientHandle) FetchKeys(ctx context.Context, keys []any) (_ []client.Fetched, err error) {
+	defer h.c.StartCall(&ctx, "get").End(&err)
+	return h.Handle.FetchKeys(ctx, keys)
+}
+
 func (h *clientHandle) Pages(ctx context.Context, r client.PageRequest, add func(int, *client.Fetched) bool, next func() bool) (_ client.Page, err error) {
 	defer h.c.StartCall(&ctx, "list").End(&err)
 	return h.Handle.Pages(ctx, r, add, next)

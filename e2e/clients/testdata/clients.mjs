@@ -22,6 +22,10 @@ equal(
   (await all(texts.items({ prefix: "ä" }))).map(([key]) => key),
   ["ä/ö"],
 );
+await texts.put("7", "seven");
+equal(await texts.getMany([7, "absent", "7"]), ["seven", undefined, "seven"]);
+equal(await texts.getMany(new Set()), []);
+await fails("invalid_argument", "none", "keys", () => texts.getMany(Array(10_000).fill("k".repeat(110))));
 const under = texts.followPrefix("ä/");
 for (const key of [undefined, "ä/ö", undefined]) equal((await under.next()).value.key, key);
 for (const prefix of ["%", "ä/"]) equal((await texts.deletePrefix(prefix)).value, 1);

@@ -338,7 +338,7 @@ const scenarios = {
       ...{ runPool: [run], work: [run], serve: ["f", run], call: ["f", 1], callStream: ["f", 1], update: [1, run] },
       ...{ createCollection: ["map", "m", {}], configureCollection: ["map", "m", {}], setPolicy: [{}], txn: [{}] },
       ...{ setRetention: [{}], putLeased: [1, 1, 1000], extendLease: [1, 1000], deletePrefix: ["p"], sequence: ["s"] },
-      ...{ followPrefix: ["p"], appendBatch: [[1]], appendIf: [1, [1]] },
+      ...{ followPrefix: ["p"], getMany: [[1]], appendBatch: [[1]], appendIf: [1, [1]] },
       ...{ "Network.follow": ["status"], "MosaikMap.add": [1, 1], "Cell.add": [1] },
     };
     const handles = [

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"io"
 	"testing"
 	"time"
@@ -237,6 +238,54 @@ func TestClientOfPreviousRelease(t *testing.T) {
 		if list.Len() != 2 {
 			t.Errorf("the list has %d elements", list.Len())
 		}
+	})
+}
+
+// GetMany sees either all or none of a transaction, and rejects what exceeds its limits.
+func TestGetMany(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx := t.Context()
+		net.SetLinks(testnet.Link{Delay: time.Millisecond})
+		m := replicate(t, net, 1, collections.NewMap[string, string])[0]
+		must(m.Put(ctx, "expired", "x", collections.TTL(time.Millisecond)))(t)
+		remote := must(collections.NewMapClient[string, string](net.Node(1), "c"))(t)
+		local := must(collections.NewMapClient[string, string](net.Node(0), "c"))(t)
+		putBoth := func(value string) error {
+			_, err := m.PutAll(ctx, maps.All(map[string]string{"a": value, "b": value}))
+			return err
+		}
+		check(t, putBoth("first"))
+		check(t, remote.When().Online(ctx))
+		written := make(chan error)
+		go func() {
+			var err error
+			for i := 0; i < 200 && err == nil; i++ {
+				time.Sleep(time.Millisecond)
+				err = putBoth(fmt.Sprint(i))
+			}
+			written <- err
+		}()
+		for range 50 {
+			for _, client := range []*collections.MapClient[string, string]{remote, local} {
+				got := must(client.GetMany(ctx, "b", "absent", "a", "expired", "b"))(t)
+				if b := got[0]; !b.OK || got[1].OK || got[2] != b || got[3].OK || got[4] != b {
+					t.Errorf("got %v", got)
+				}
+			}
+		}
+		check(t, <-written)
+
+		must(m.Put(ctx, "large", largest))(t)
+		must(m.Put(ctx, "a", largest))(t)
+		wantText(t, must(remote.GetMany(ctx, "large", "absent"))(t)[0].Value, largest)
+		_, err := remote.GetMany(ctx, "large", "a")
+		wantError(t, err, groups.ErrTooLarge, "read fewer keys")
+		_, err = remote.GetMany(ctx, make([]string, 10_001)...)
+		wantError(t, err, groups.ErrTooLarge, "10000 keys")
+
+		must(collections.NewMap[string, string](addPrevious(t, net), "old", collections.ExpectMembers(1)))(t)
+		_, err = must(collections.NewMapClient[string, string](net.Node(1), "old"))(t).GetMany(ctx, "a")
+		wantError(t, err, groups.ErrUnsupportedByMember, "upgrade all members")
 	})
 }
 

@@ -34,6 +34,8 @@ import { StepTransport } from "./transport.mjs";
  * @typedef {Record<string, T> | Iterable<[any, T]>} Entries An object, a Map, or an array of [key, value].
  */
 
+const urlTooLong = [414, 431]; // the statuses of nginx and of Go
+
 /**
  * The base class of all collections.
  * @template [T=any] the type of the values in events
@@ -115,6 +117,23 @@ export class MosaikMap extends Collection {
   async get(key, { strong, signal, ...unknown } = {}) {
     rejectUnknownOptions("get", unknown);
     return this._read({ key, strong, signal });
+  }
+
+  /**
+   * Return the values of several keys at one point in time, in the same order, with undefined for a missing key. The keys
+   * must fit into a URL, and the entries into 4 MiB.
+   * @param {Iterable<any>} keys @param {ReadOptions} [options] @returns {Promise<(T | undefined)[]>}
+   */
+  async getMany(keys, { strong = true, signal, ...unknown } = {}) {
+    rejectUnknownOptions("getMany", unknown);
+    if (typeof keys === "string") throw invalid("keys", "keys must be an array of keys, not a string");
+    const texts = [...keys].map((key) => keyText(key));
+    const query = { keys: JSON.stringify(texts), strong: `${strong}` };
+    const page = await this._transport.ask({ method: "GET", path: this._path, query, signal }).catch((e) => {
+      throw urlTooLong.includes(e?.status) ? invalid("keys", "the keys do not fit into a URL; read fewer keys") : e;
+    });
+    const [entries, missing] = [page.entries.values(), new Set(page.missing)];
+    return texts.map((_, i) => (missing.has(i) ? undefined : entries.next().value.value));
   }
 
   /**

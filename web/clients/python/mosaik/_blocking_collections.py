@@ -35,6 +35,13 @@ class Map(Collection[AsyncMap]):
         """Return the value of a key, or default if the key does not exist. With strong=False the value may be stale."""
         return run_blocking(self._core.get(key, default, strong))
 
+    def get_many(self, keys: Iterable[Any], default: Any = None, strong: bool = True) -> list[Any]:
+        """Return the values of several keys at one point in time, in the same order, with default for a missing key.
+
+        The keys must fit into a URL, and the entries into 4 MiB.
+        """
+        return run_blocking(self._core.get_many(keys, default, strong))
+
     def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
         """Set the value of a key. If ttl is not 0, the entry expires after that many seconds."""
         return run_blocking(self._core.put(key, value, ttl))

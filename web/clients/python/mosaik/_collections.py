@@ -8,13 +8,14 @@ from typing import Any
 
 from ._admission import Lane
 from ._attempts import Delivery, Request
-from ._encoding import consistency, duration_string, parameters, position_path, quoted
+from ._encoding import consistency, duration_string, encoded, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, subscribe
 from ._locks import AsyncEntryLease
 from ._transport import Transport
 
 _CONSUMER_WAIT = 10.0  # seconds that one attempt of a send waits for a consumer that starts late
+_URL_TOO_LONG = (414, 431)  # the statuses of nginx and of Go
 
 
 @dataclasses.dataclass(frozen=True)
@@ -86,6 +87,20 @@ class AsyncMap(AsyncCollection):
 
     async def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
         return await self._read(default, strong, key=self._transport.encoder.key(key))
+
+    async def get_many(self, keys: Iterable[Any], default: Any = None, strong: bool = True) -> list[Any]:
+        if isinstance(keys, str):
+            raise TypeError("keys must be a list of keys, not a string")
+        texts = [self._transport.encoder.key(key) for key in keys]
+        query = parameters(keys=encoded(texts).decode(), strong=consistency(strong))
+        try:
+            page = await self._transport.ask(Request("GET", self._path, query))
+        except Error as e:
+            if e.status not in _URL_TOO_LONG:
+                raise
+            raise Error("invalid_argument", "the keys do not fit into a URL; read fewer keys", field="keys") from e
+        entries, missing = iter(page["entries"]), set(page.get("missing", ()))
+        return [default if i in missing else next(entries)["value"] for i in range(len(texts))]
 
     async def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
         return await self._write(
