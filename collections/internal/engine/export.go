@@ -250,8 +250,9 @@ func maxExportLine(keyType, valueType string) int {
 
 // jsonConverter converts elements to and from JSON, using the type descriptions of a schema.
 type jsonConverter struct {
-	schema *replica.Schema
-	codecs map[string]codec.Codec[json.RawMessage]
+	schema    *replica.Schema
+	codecs    map[string]codec.Codec[json.RawMessage]
+	orderings map[string]*codec.Ordering
 	// bare is set for an import whose header shows that its Base64 has no prefix. In other input, such a string may be text.
 	bare bool
 	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
@@ -292,7 +293,7 @@ func (jc *jsonConverter) withoutPrefixes(value json.RawMessage) json.RawMessage 
 }
 
 func newJSONConverter(s *replica.Schema) *jsonConverter {
-	return &jsonConverter{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage])}
+	return &jsonConverter{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage]), orderings: make(map[string]*codec.Ordering)}
 }
 
 func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error) {
@@ -310,6 +311,13 @@ func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error)
 		jc.codecs[typ] = c
 	}
 	return c, nil
+}
+
+func (jc *jsonConverter) ordering(typ string) (_ *codec.Ordering, err error) {
+	if jc.orderings[typ] == nil {
+		jc.orderings[typ], err = codec.OrderingOf(replica.SplitType(typ))
+	}
+	return jc.orderings[typ], err
 }
 
 func (jc *jsonConverter) element(k Kind, x *replica.Change) (e exportElement, err error) {
@@ -360,7 +368,7 @@ func (jc *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, er
 	if err != nil {
 		return nil, err
 	}
-	o, err := codec.OrderingOf(replica.SplitType(typ))
+	o, err := jc.ordering(typ)
 	if err != nil {
 		return nil, err
 	}
@@ -451,7 +459,7 @@ func (jc *jsonConverter) encode(typ string, text json.RawMessage, key bool) (rep
 	case err != nil:
 		return "", jsonvalue.InKey(err)
 	}
-	o, err := codec.OrderingOf(replica.SplitType(typ))
+	o, err := jc.ordering(typ)
 	if err == nil {
 		b, err = o.Append(nil, b)
 	}

@@ -68,11 +68,20 @@ func (w *rewriter) copyValue(depth int) error {
 		w.out = append(w.out, n...)
 		return err
 	case v.IsString():
-		w.out = AppendString(w.out, v.Text())
+		w.copyString(v)
 	default:
 		w.out = append(w.out, v...)
 	}
 	return nil
+}
+
+func (w *rewriter) copyString(s Raw) {
+	// DEL is the only character that valid JSON may have without an escape, and the canonical form may not.
+	if isCanonical := bytes.IndexByte(s, '\\') < 0 && bytes.IndexByte(s, 0x7f) < 0; isCanonical {
+		w.out = append(w.out, s...)
+	} else {
+		w.out = AppendString(w.out, s.Text())
+	}
 }
 
 func (w *rewriter) copyArray(depth int) error {
@@ -100,7 +109,8 @@ func (w *rewriter) copyObject(depth int) error {
 			w.members = slices.Grow(w.members, len(w.members)) // Doubling leaves less garbage than append does.
 		}
 		w.members = append(w.members, len(w.out))
-		w.out = append(AppendString(w.out, w.next().Text()), ':')
+		w.copyString(w.next())
+		w.out = append(w.out, ':')
 		if err := w.copyValue(depth); err != nil {
 			return err
 		}

@@ -48,8 +48,8 @@ func equal(a, b any) bool {
 	}
 }
 
-// appendValue appends the canonical form of a result of Parse.
-func appendValue(dst []byte, v any) []byte {
+// Append appends the canonical form of a result of [Parse], in which a canonical Raw may replace any value.
+func Append(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case map[string]any:
 		dst = append(dst, '{')
@@ -57,7 +57,7 @@ func appendValue(dst []byte, v any) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = appendValue(append(AppendString(dst, name), ':'), v[name])
+			dst = Append(append(AppendString(dst, name), ':'), v[name])
 		}
 		return append(dst, '}')
 	case []any:
@@ -66,12 +66,14 @@ func appendValue(dst []byte, v any) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = appendValue(dst, x)
+			dst = Append(dst, x)
 		}
 		return append(dst, ']')
 	case string:
 		return AppendString(dst, v)
 	case json.Number:
+		return append(dst, v...)
+	case Raw:
 		return append(dst, v...)
 	case bool:
 		return fmt.Append(dst, v)

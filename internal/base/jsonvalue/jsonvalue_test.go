@@ -66,7 +66,7 @@ func FuzzCanonical(f *testing.F) {
 			return
 		}
 		after, err := Parse(once)
-		if err != nil || !reflect.DeepEqual(before, after) || string(appendValue(nil, after)) != string(once) {
+		if err != nil || !reflect.DeepEqual(before, after) || string(Append(nil, after)) != string(once) {
 			t.Errorf("%s became %s and then %v, %v", text, once, after, err)
 		}
 	})

@@ -46,7 +46,7 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 			return err
 		}
 		in.table.Close()
-		added, existing, err = importLines(ctx, h, in.lines.Drain())
+		added, existing, err = importLines(ctx, h, in.lines.Drain(), func(lines []byte) int { return bytes.Count(lines, []byte("\n")) })
 		return err
 	})
 	return added, existing, err
@@ -88,7 +88,8 @@ func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int,
 		if start := bytes.TrimSpace(head); len(head) == maxHeadBytes && (len(start) == 0 || start[0] == '{') {
 			all = io.MultiReader(all, in)
 		}
-		added, existing, err = importLines(ctx, h, all)
+		now := time.Now()
+		added, existing, err = importLines(ctx, h, all, func(lines []byte) int { return countElements(lines, now) })
 		if err != nil && k.RecordsFlag != "" && !isExport(head) {
 			err = fmt.Errorf("%w; to import CSV or JSON records, use %s", err, k.RecordsFlag)
 		}
@@ -97,18 +98,18 @@ func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int,
 	return added, existing, err
 }
 
-// importLines imports the lines of an export, and counts the elements.
-func importLines(ctx context.Context, h handle, r io.Reader) (added, existing int, err error) {
-	total, now := 0, time.Now()
+// importLines imports the lines of an export. count returns the number of elements in some of them.
+func importLines(ctx context.Context, h handle, r io.Reader, count func(lines []byte) int) (added, existing int, err error) {
+	total := 0
 	counter := &lineWriter{each: func(lines []byte) error {
-		total += countElements(lines, now)
+		total += count(lines)
 		return nil
 	}}
 	o, err := h.Client.(exportable).Import(ctx, io.TeeReader(r, counter))
 	if err != nil {
 		return o.Value, 0, err
 	}
-	return o.Value, max(0, total+countElements(counter.pending, now)-o.Value), nil
+	return o.Value, max(0, total+count(counter.pending)-o.Value), nil
 }
 
 // importInput is the input of an import of records.

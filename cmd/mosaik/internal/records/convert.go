@@ -69,21 +69,12 @@ func (t *Table) newPart(typ, field string) (p *part, err error) {
 
 // encode returns the JSON and the encoding of a value. It fails if the part's type cannot hold the value.
 func (p *part) encode(v any) (text json.RawMessage, encoded []byte, err error) {
-	if text, err = canonical(v); err == nil {
-		encoded, err = p.codec.Append(nil, &text)
-	}
+	text = jsonvalue.Append(nil, v)
+	encoded, err = p.codec.Append(nil, &text)
 	if e, ok := errors.AsType[*codec.FieldError](err); ok {
 		err = e
 	}
 	return text, encoded, err
-}
-
-func canonical(v any) ([]byte, error) {
-	text, err := json.Marshal(v)
-	if err != nil {
-		return nil, err
-	}
-	return jsonvalue.Canonical(nil, text)
 }
 
 // converter converts the records of a table to elements.
@@ -104,6 +95,18 @@ type element struct {
 	Value    json.RawMessage `json:"value,omitempty"`
 }
 
+// appendLine appends e as a line. Its parts are canonical, so it need not check them as encoding/json would.
+func (e *element) appendLine(dst []byte) []byte {
+	separator := byte('{')
+	for i, text := range [...]json.RawMessage{e.Priority, e.Key, e.Value} {
+		if text != nil {
+			dst = append(append(append(dst, separator), [...]string{`"priority":`, `"key":`, `"value":`}[i]...), text...)
+			separator = ','
+		}
+	}
+	return append(dst, "}\n"...)
+}
+
 // Convert writes the records to the empty buffer out, as the lines of an export for a collection with the given types. An
 // error names the line and the field. Two records may have the same key only if they yield the same element.
 func (t *Table) Convert(out *spool.Buffer, types Types) error {
@@ -116,8 +119,7 @@ func (t *Table) Convert(out *spool.Buffer, types Types) error {
 	}
 	var keys keyIndex
 	defer keys.entries.Close()
-	lines := json.NewEncoder(out)
-	lines.SetEscapeHTML(false)
+	var line []byte
 	err = t.scan(func(r record) error {
 		e, key, err := c.element(r)
 		if err != nil {
@@ -126,7 +128,9 @@ func (t *Table) Convert(out *spool.Buffer, types Types) error {
 		if c.key != nil {
 			keys.add(key, e, r.line)
 		}
-		return lines.Encode(e)
+		line = e.appendLine(line[:0])
+		out.Append(line)
+		return nil
 	})
 	return cmp.Or(c.removeDuplicates(out, &keys), err) // a conflict precedes the record that has failed
 }
@@ -244,7 +248,7 @@ func (c *converter) element(r record) (e element, key string, err error) {
 		}
 	}
 	if c.priority != nil && c.priority.field == "" {
-		if e.Priority, p, err = c.priority.encode(0); err != nil {
+		if e.Priority, p, err = c.priority.encode(json.Number("0")); err != nil {
 			return e, "", errors.New("the priorities of the queue are not numbers, so name their field with --priority")
 		}
 	} else if c.priority != nil {
@@ -299,10 +303,7 @@ func (c *converter) valueOf(r record) (text json.RawMessage, encoded []byte, err
 		return nil, nil, err
 	}
 	if _, isText := v.(string); !isText && codec.Description(c.value.codec) == "string" {
-		if text, err = canonical(v); err != nil {
-			return nil, nil, fmt.Errorf("line %d: %w", r.line, err)
-		}
-		v = string(text)
+		v = string(jsonvalue.Append(nil, v))
 	}
 	if text, encoded, err = c.value.encode(v); err == nil {
 		return text, encoded, nil

@@ -3,7 +3,9 @@
 package records
 
 import (
+	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -101,30 +103,36 @@ func (t *Table) load(in io.Reader) error {
 	} else if err != nil {
 		return err
 	}
+	if !t.csv {
+		return t.scanJSON(t.addFields)
+	}
 	var last record
-	err := t.scan(func(r record) error {
-		var added []string
+	err := t.scanCSV(func(r record) error {
 		for name := range r.values {
-			if t.firstLine[name] == 0 {
-				t.firstLine[name], added = r.line, append(added, name)
-			}
+			t.firstLine[name] = cmp.Or(t.firstLine[name], r.line)
 		}
-		if t.csv {
-			t.addToColumns(r)
-		} else {
-			slices.Sort(added)
-			t.fields = append(t.fields, added...)
-		}
+		t.addToColumns(r)
 		t.count, last = t.count+1, r
 		return nil
 	})
 	if t.hasIndex {
 		t.Warnings = append(t.Warnings, "skipped the first column, which has integers but no name")
 	}
-	if t.csv {
-		t.warnAboutTotal(last)
-	}
+	t.warnAboutTotal(last)
 	return err
+}
+
+// addFields counts a JSON object, and collects its fields.
+func (t *Table) addFields(line int, object jsonvalue.Raw) error {
+	known := len(t.fields)
+	for name := range object.Members() {
+		if t.firstLine[name] == 0 {
+			t.firstLine[name], t.fields = line, append(t.fields, name)
+		}
+	}
+	slices.Sort(t.fields[known:])
+	t.count++
+	return nil
 }
 
 // detectFormat distinguishes CSV from JSON. It returns io.EOF if the file has only white space.
@@ -147,80 +155,77 @@ func (t *Table) detectFormat() error {
 	return t.findHeader(string(head))
 }
 
-// scan reads the file again, and calls each for its records until the first error.
+// scan reads the file again, and calls each for its records until the first error. A record is valid only during that call.
 func (t *Table) scan(each func(record) error) error {
 	if t.csv {
 		return t.scanCSV(each)
 	}
-	return t.scanJSON(each)
+	var canonical []byte
+	return t.scanJSON(func(line int, object jsonvalue.Raw) (err error) {
+		if canonical, err = jsonvalue.Canonical(canonical[:0], object); err != nil {
+			return fmt.Errorf("line %d: %w", line, err)
+		}
+		values := make(map[string]any)
+		for name, member := range jsonvalue.Raw(canonical).Members() {
+			values[name] = parseValue(member)
+		}
+		return each(record{line: line, values: values})
+	})
 }
 
-// scanJSON reads a sequence of objects or arrays of objects.
-func (t *Table) scanJSON(each func(record) error) error {
+// maxFields is more than the number of members that an object of the maximum size can have.
+const maxFields = groups.MaxCallBytes / len(`"":0,`)
+
+// scanJSON reads a sequence of objects or arrays of objects. It checks only their syntax.
+func (t *Table) scanJSON(each func(line int, object jsonvalue.Raw) error) error {
 	limiter := &recordLimiter{in: t.source.open()}
-	d, at, inArray := json.NewDecoder(limiter), t.source.newCursor(), false
-	for {
+	d := jsontext.NewDecoder(limiter, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) // jsonvalue explains these errors.
+	for at, inArray := t.source.newCursor(), false; ; {
 		decoded := d.InputOffset()
 		next, err := at.skipWhile(func(b byte) bool { return at.offset < decoded || strings.IndexByte(", \t\r\n", b) >= 0 })
 		limiter.start = at.offset
-		var raw json.RawMessage
+		var text jsontext.Value
 		switch {
 		case err == io.EOF && inArray:
 			return fmt.Errorf("line %d: the input is truncated: the array does not end", at.line)
 		case err != nil:
 			return ignoreEOF(err)
 		case next == '[' && !inArray, next == ']' && inArray:
-			_, err = d.Token()
+			_, err = d.ReadToken()
 			inArray = !inArray
 		default:
-			err = d.Decode(&raw)
+			text, err = d.ReadValue()
+		}
+		switch raw := jsonvalue.Raw(text); {
+		case err != nil:
+			err = t.syntaxError(at, err)
+		case raw == nil:
+		case !raw.IsObject():
+			err = fmt.Errorf("line %d: a record must be an object, not %.40s", at.line, raw)
+		case len(raw) > maxFields && raw.Len() > maxFields:
+			err = fmt.Errorf("line %d: the record has more than %d fields", at.line, maxFields)
+		default:
+			err = each(at.line, raw)
 		}
 		if err != nil {
-			return t.syntaxError(at, err)
-		}
-		if raw == nil {
-			continue
-		}
-		object, err := parseRecord(raw)
-		if err != nil {
-			return fmt.Errorf("line %d: %w", at.line, err)
-		}
-		if err := each(record{line: at.line, values: object}); err != nil {
 			return err
 		}
 	}
 }
 
-// maxFields is more than the number of members that an object of the maximum size can have.
-const maxFields = groups.MaxCallBytes / len(`"":0,`)
-
-// parseRecord returns the members of a JSON object.
-func parseRecord(text []byte) (map[string]any, error) {
-	canonical, err := jsonvalue.Canonical(nil, text)
-	raw := jsonvalue.Raw(canonical)
-	switch {
-	case err != nil:
-		return nil, err
-	case !raw.IsObject():
-		return nil, fmt.Errorf("a record must be an object, not %.40s", text)
-	case raw.Len() > maxFields:
-		return nil, fmt.Errorf("the record has more than %d fields", maxFields)
-	}
-	object := make(map[string]any)
-	for name, member := range raw.Members() {
-		object[name] = parseValue(member)
-	}
-	return object, nil
-}
-
-// parseValue decodes canonical JSON like jsonvalue.Parse, but leaves an array or an object as a json.RawMessage, which needs
+// parseValue decodes canonical JSON like jsonvalue.Parse, but leaves an array, an object or a boolean as text, which needs
 // far less memory.
 func parseValue(raw jsonvalue.Raw) any {
-	if raw.IsArray() || raw.IsObject() {
-		return json.RawMessage(raw)
+	switch {
+	case raw.IsString():
+		return raw.Text()
+	case raw.IsNumber():
+		return json.Number(raw)
+	case raw.IsNull():
+		return nil
+	default:
+		return raw
 	}
-	v, _ := jsonvalue.Parse(raw) // Canonical JSON is acceptable.
-	return v
 }
 
 // syntaxError locates the error in the record at a cursor. The cursor cannot be used afterwards.
