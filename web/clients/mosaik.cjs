@@ -3486,6 +3486,8 @@ class StepTransport extends Transport {
  * @typedef {Record<string, T> | Iterable<[any, T]>} Entries An object, a Map, or an array of [key, value].
  */
 
+const urlTooLong = [414, 431]; // the statuses of nginx and of Go
+
 /**
  * The base class of all collections.
  * @template [T=any] the type of the values in events
@@ -3579,7 +3581,9 @@ class MosaikMap extends Collection {
     if (typeof keys === "string") throw invalid("keys", "keys must be an array of keys, not a string");
     const texts = [...keys].map((key) => keyText(key));
     const query = { keys: JSON.stringify(texts), strong: `${strong}` };
-    const page = await this._transport.ask({ method: "GET", path: this._path, query, signal });
+    const page = await this._transport.ask({ method: "GET", path: this._path, query, signal }).catch((e) => {
+      throw urlTooLong.includes(e?.status) ? invalid("keys", "the keys do not fit into a URL; read fewer keys") : e;
+    });
     const [entries, missing] = [page.entries.values(), new Set(page.missing)];
     return texts.map((_, i) => (missing.has(i) ? undefined : entries.next().value.value));
   }

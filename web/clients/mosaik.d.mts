@@ -643,25 +643,6 @@ export type HeldEntry = HeldLock & {
 };
 export type Entries<T = any> = Record<string, T> | Iterable<[any, T]>;
 /**
- * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
- * @property {any} value
- * @property {boolean} ok
- * @property {number | bigint} version
- * @property {boolean} [duplicate] an earlier write for the same step was applied instead; see Job.step
- *
- * @typedef {object} ReadOptions
- * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
- *   the read may return stale data. Each page of a listing is a separate read.
- * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
- *
- * @typedef {HeldLock & {update: (value: any, options?: ExtraOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
- *   and keeps the lease. If the lease has ended, the error has the code "aborted".
- */
-/**
- * @template [T=any]
- * @typedef {Record<string, T> | Iterable<[any, T]>} Entries An object, a Map, or an array of [key, value].
- */
-/**
  * The base class of all collections.
  * @template [T=any] the type of the values in events
  */
@@ -704,6 +685,12 @@ declare class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> e
      * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
      */
     get(key: any, { strong, signal, ...unknown }?: ReadOptions): Promise<T | undefined>;
+    /**
+     * Return the values of several keys at one point in time, in the same order, with undefined for a missing key. The keys
+     * must fit into a URL, and the entries into 4 MiB.
+     * @param {Iterable<any>} keys @param {ReadOptions} [options] @returns {Promise<(T | undefined)[]>}
+     */
+    getMany(keys: Iterable<any>, { strong, signal, ...unknown }?: ReadOptions): Promise<(T | undefined)[]>;
     /**
      * Set the value of a key. It expires after ttl, unless that is 0.
      * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
