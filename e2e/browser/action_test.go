@@ -302,6 +302,76 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 		page.answer("Delete")
 		page.shows("Deleted “k000”")
 		expectValue(t, m, "k000", "")
+		page.wait("the focus in the next row", "document.activeElement.textContent === 'k001'")
+		must(m.Put(ctx, "k001 ", "similar"))
+		page.shows(`"k001 "`)
+	})
+
+	run("element that moves in a list", func(t *testing.T) {
+		list := must(collections.NewVec[string](c.net, "shifts", collections.ExpectMembers(1)))
+		for _, element := range []string{"a", "b", "c"} {
+			must(list.PushBack(ctx, element))
+		}
+		page.visit("collections/vec/shifts")
+		page.click("Edit 1")
+		page.write(".edit textarea", "B")
+		must(list.PopFront(ctx))
+		page.click("Save")
+		page.shows(`changed, moved or deleted[^]*position\s+c`)
+		if strings.Contains(page.text(), "Overwrite") {
+			t.Error("the page offers to overwrite the neighbor")
+		}
+	})
+
+	run("unknown outcome", func(t *testing.T) {
+		list := must(collections.NewVec[string](c.net, "unknown", collections.ExpectMembers(1)))
+		must(list.PushBack(ctx, "first"))
+		var writes atomic.Int32
+		release := make(chan struct{})
+		c.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method != http.MethodPost {
+				next.ServeHTTP(w, r)
+				return
+			}
+			n := writes.Add(1)
+			if n != 2 {
+				select {
+				case <-release:
+				case <-r.Context().Done():
+				}
+			}
+			if n > 2 {
+				next.ServeHTTP(w, r)
+				return
+			}
+			if n == 1 {
+				next.ServeHTTP(httptest.NewRecorder(), r)
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprintf(w, `{"message": "outage %d", "effect": %q}`, n, []string{"unknown", "none"}[n-1])
+		}))
+		defer c.intercept.Store(nil)
+		page.visit("collections/vec/unknown")
+		page.enter(".add [name=value]", "once")
+		page.shows("Waiting for the server")
+		page.visit("nodes")
+		release <- struct{}{}
+		page.shows(`unknown:\s+Outage 1. The write may have been applied`)
+		page.click("Close the message")
+
+		page.visit("collections/vec/unknown")
+		page.click("Add")
+		page.shows("Outage 2. The write may have been applied")
+		page.enter(".add [name=value]", "once")
+		page.shows("Waiting for the server")
+		page.press("t")
+		release <- struct{}{}
+		page.shows("Added the element.*typed in the meantime was ignored")
+		page.wait("no focus in the form", "!document.activeElement.closest('.add')")
+		check(list.Strong(ctx))
+		if list.Len() != 2 {
+			t.Errorf("the list has %d elements, want 2", list.Len())
+		}
 	})
 
 	run("double click after the result", func(t *testing.T) {

@@ -4,6 +4,7 @@
 import { Conflict } from "./api-client.js";
 import { dismiss, isAsking, showQuestion } from "./dialog.js";
 import { h } from "./dom.js";
+import { restoreFocus } from "./keys.js";
 import { button, failure } from "./rows.js";
 
 /** @import {ApiClient} from "./api-client.js" */
@@ -91,6 +92,7 @@ export async function act(s, run, onError = (error) => { s.outcome = error; }) {
 	} finally {
 		s.busy = false;
 		s.refresh();
+		restoreFocus();
 	}
 }
 
@@ -147,6 +149,7 @@ export async function confirm(s, { seen, read, preview, question, write }) {
 		}
 		if (finished) {
 			dismiss();
+			restoreFocus();
 		} else if (isAsking()) {
 			draw(preview && seen === undefined ? "input" : "button");
 		}
@@ -166,7 +169,8 @@ export function outcome(s) {
 		s.refresh();
 	};
 	return h("div", { class: "outcome", key: "outcome", role: "status" }, s.busy ? h("p", null, "Waiting for the server…")
-		: s.outcome && [s.outcome instanceof Error ? failure(s.outcome) : h("p", null, s.outcome), button("×", close, { "aria-label": "Close the message" })]);
+		: s.outcome && [s.closed && h("p", null, `${s.name}:`), s.outcome instanceof Error ? failure(s.outcome) : h("p", null, s.outcome),
+			button("×", close, { "aria-label": "Close the message" })]);
 }
 
 /**
@@ -181,15 +185,23 @@ export function addForm(s, labels, add) {
 	const submit = async (event) => {
 		event.preventDefault();
 		const { key, value } = event.target.elements;
-		Object.assign(drafts, { key: key?.value, value: value?.value });
+		Object.assign(drafts, { key: key?.value, value: value?.value, typedAhead: false });
 		if (await act(s, () => add(drafts.key, drafts.value))) {
 			drafts.key = drafts.value = "";
+			s.outcome += drafts.typedAhead ? " What you typed in the meantime was ignored." : "";
 			s.refresh();
+		}
+	};
+	// The field drops characters during an action. If it kept the focus, it would accept the rest of that value afterwards.
+	const onkeydown = (event) => {
+		drafts.typedAhead = s.busy && event.key.length === 1 && !event.ctrlKey && !event.metaKey;
+		if (drafts.typedAhead) {
+			event.target.blur();
 		}
 	};
 	const field = (name, label) => h("input", {
 		name, placeholder: labels[name], "aria-label": label, required: true, readonly: s.busy, autocomplete: "off",
-		value: drafts[name], oninput: (event) => { drafts[name] = event.target.value; },
+		value: drafts[name], onkeydown, oninput: (event) => { drafts[name] = event.target.value; },
 	});
 	return h("form", { key: "add", class: "add", onsubmit: submit },
 		labels.key && field("key", labels.key), labels.value && field("value", `${labels.value}, JSON or a string`), control(s, labels.action, undefined));

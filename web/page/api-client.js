@@ -39,6 +39,14 @@ export function literal(value) {
 }
 
 /**
+ * keyLabel formats a key like text, but quotes a string with characters that cannot be seen, such as a final space.
+ * @param {unknown} key
+ */
+export function keyLabel(key) {
+	return typeof key === "string" && /^["\s]|\s$|\p{Cc}/u.test(key) ? JSON.stringify(key) : text(key);
+}
+
+/**
  * parse parses JSON and keeps the source text of the numbers that JavaScript would round or format differently.
  * @param {string} json
  */
@@ -342,7 +350,7 @@ export class ApiClient {
 
 	/**
 	 * write sends a write, and returns the body of the response, or undefined if a precondition has failed. If the user
-	 * retries after a lost response, the write is applied at most once: each attempt names the server that knows its
+	 * retries after an unknown outcome, the write is applied at most once: each attempt names the server that knows its
 	 * idempotency key, and other servers reject it.
 	 * @param {string} method
 	 * @param {string} rest
@@ -372,8 +380,11 @@ export class ApiClient {
 			throw new Error("The server does not respond. It is safe to retry: the write is applied at most once.");
 		}
 		const rejected = response.value?.effect === "none";
-		const isPostponed = attempt.uncertain && rejected && [429, 503].includes(response.status);
-		if (!isPostponed) {
+		const isTemporary = response.status === 429 || response.status >= 500;
+		if (isTemporary && (attempt.uncertain || !rejected)) { // This attempt or an earlier one may still be applied.
+			attempt.uncertain = true;
+			attempt.server ??= response.server ?? "unknown";
+		} else {
 			this.attempt = undefined;
 		}
 		if (response.ok) {

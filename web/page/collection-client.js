@@ -178,8 +178,11 @@ export class CollectionClient extends ApiClient {
 			return "Saved the value.";
 		}
 		const now = await this.lookUp(this.at(row));
+		if (this.kind === "vec") { // An overwrite could replace another element that has taken the position.
+			throw new Conflict("The element was changed, moved or deleted elsewhere. Your draft is not saved.", now && [["Now at this position", now.value]]);
+		}
 		if (!now) {
-			throw new Conflict("The value was deleted elsewhere. Your draft is not saved.", undefined, this.kind === "vec" ? undefined : { "If-None-Match": "*" });
+			throw new Conflict("The value was deleted elsewhere. Your draft is not saved.", undefined, { "If-None-Match": "*" });
 		}
 		throw new Conflict("The value was changed elsewhere. Your draft is not saved.", [["Now", now.value]], { "If-Match": now.etag });
 	}
@@ -217,7 +220,8 @@ export class CollectionClient extends ApiClient {
 				throw new Conflict("The element no longer exists.");
 			}
 			if (this.valued && !isSame(now.value, row.value)) {
-				throw new Conflict("The value has changed, so nothing was deleted.", [["Before", row.value], ["Now", now.value]], { ...row, value: now.value });
+				const changed = this.kind === "vec" ? undefined : { ...row, value: now.value }; // In a list, it may be a neighbor.
+				throw new Conflict("The value has changed, so nothing was deleted.", [["Before", row.value], ["Now", now.value]], changed);
 			}
 			return this.valued ? { "If-Match": now.etag } : {};
 		};

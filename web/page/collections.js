@@ -1,7 +1,7 @@
 // The list of collections, and the live view of one collection's contents.
 
 import { act, addForm, confirm, control, outcome } from "./action.js";
-import { Conflict, isReadable, literal, text } from "./api-client.js";
+import { Conflict, isReadable, keyLabel, literal, text } from "./api-client.js";
 import { CollectionClient } from "./collection-client.js";
 import { dismiss } from "./dialog.js";
 import { h } from "./dom.js";
@@ -48,15 +48,23 @@ export function queueTable(model, queues, refresh) {
 }
 
 let client; // for the collection being shown
+let left; // for a collection that the user has left during an action
 
 // leave closes the collection's subscription when the user navigates to another view.
 export function leave(route) {
 	if (client && route.join("/") !== `collections/${client.kind}/${client.name}`) {
 		dismiss();
 		client.close();
+		left = client.busy ? client : left;
 		client = undefined;
 	}
 	client?.onNavigate();
+}
+
+// latestOutcome displays the result of the latest action, also if the user has left its view.
+export function latestOutcome() {
+	const s = [client, left].find((x) => x?.busy || x?.outcome) ?? client;
+	return s && outcome(s);
 }
 
 export function detail(model, kind, ...rest) {
@@ -74,7 +82,6 @@ export function detail(model, kind, ...rest) {
 	return [
 		title(levelOf(model, g), name, kinds[kind] ?? kind, undefined, heading),
 		problemsPanel(model, `groups/${g.id}`),
-		client && outcome(client),
 		top,
 		h("div", { class: `columns two ${kind}`, key: `${kind}/${name}` },
 			h("div", { class: "column" }, main),
@@ -152,7 +159,7 @@ function content(s) {
 // truncated renders a key or a value. A long one is truncated until the user expands it.
 function truncated(s, row, value, kind) {
 	const limit = kind === "value" ? 300 : 100;
-	const all = kind === "value" ? literal(value) : text(value);
+	const all = kind === "value" ? literal(value) : keyLabel(value);
 	if (all === "") {
 		return h("span", { class: `faint ${kind ?? ""}` }, "empty");
 	}
@@ -241,7 +248,7 @@ function actions(s, row) {
 	const remove = () => confirm(s, {
 		seen: row,
 		question: (seen) => ({
-			title: s.single ? "Delete the value?" : [s.keyed ? "Delete " : "Delete position ", h("code", null, seen.id.slice(0, 200)), "?"],
+			title: s.single ? "Delete the value?" : [s.keyed ? "Delete " : "Delete position ", h("code", null, keyLabel(seen.key).slice(0, 200)), "?"],
 			text: `This deletes 1 ${s.kind === "map" ? "entry" : s.single ? "value" : "element"} of “${s.name}”, and cannot be undone.`, detail: inFull(seen.value),
 			action: "Delete", destructive: true,
 		}),

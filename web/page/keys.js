@@ -3,7 +3,23 @@
 const items = "li > a, tr > td:first-child a";
 const controls = "button, input, textarea, [tabindex='0']";
 
+/** @type {{row: HTMLTableRowElement, body: HTMLTableSectionElement, index: number} | undefined} where the focus was last */
+let focused;
+
+// restoreFocus moves the focus to the row that has taken the place of the focused row, if that has disappeared.
+export function restoreFocus() {
+	if (focused && !focused.row.isConnected && document.activeElement === document.body) {
+		const { rows } = focused.body;
+		// The first control of a row never writes, so a repeated Enter is harmless.
+		/** @type {HTMLElement} */ (rows[Math.min(focused.index, rows.length - 1)]?.querySelector(`:is(${controls}):not([data-writes])`))?.focus({ preventScroll: true });
+	}
+}
+
 export function arrows(within) {
+	within.addEventListener("focusin", (event) => {
+		const row = event.target.closest("tbody tr");
+		focused = row ? { row, body: row.parentElement, index: row.sectionRowIndex } : undefined;
+	});
 	within.addEventListener("keydown", moveAmongControls);
 	within.addEventListener("keydown", (event) => {
 		const list = event.target.closest?.("[data-list]");

@@ -104,7 +104,7 @@ function refresh() {
 	render(byId("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": current === kind ? "page" : null },
 		title, count !== undefined && h("span", { class: "count" }, number(count)))));
 	render(byId("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `Updated at ${time(model.state.at)}` }, time(model.state.at))]);
-	render(byId("main"), view());
+	render(byId("main"), collections.latestOutcome(), view());
 }
 
 function showLost() {
