@@ -159,3 +159,18 @@ func TestBareKeyAppliesOnceAtAnyServer(t *testing.T) {
 		})
 	}
 }
+
+// After an outage, the repetition of a pinned write gets the outcome from the collection instead of the first error.
+func TestPinnedWriteRepeatsAfterUnknownOutcome(t *testing.T) {
+	withCluster(t, []*kind{mapKind}, func(c *cluster) {
+		server := c.want(0, 200, "", "PUT maps/c?key=n", "1").header.Get(serverHeader)
+		pinned := []string{idempotencyKeyHeader, "add", serverHeader, server}
+		c.Partition([]int{0}, []int{1, 2, outsider})
+		c.want(0, 503, `"effect":"unknown"`, "POST maps/c/add?key=n", "1", pinned...)
+		c.Heal()
+		time.Sleep(time.Minute)
+		for range 2 {
+			c.want(0, 200, `"value":2,`, "POST maps/c/add?key=n", "1", pinned...)
+		}
+	})
+}

@@ -166,8 +166,8 @@ func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (respo
 	}
 }
 
-// execute runs a request and stores its response. If the request had no effect, execute forgets the key, so that a
-// retry runs as a new attempt.
+// execute runs a request and stores its response. If the request has failed without an effect, or the collection
+// deduplicates it, execute forgets the key, so that a retry runs as a new attempt.
 func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest, c *call) {
 	defer close(req.done)
 	panics.Handle(func() { ic.runRequest(ctx, req, c) }, func(p *panics.Panic) { // net/http does not guard this goroutine.
@@ -181,7 +181,8 @@ func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest,
 func (ic *idempotencyCache) runRequest(ctx context.Context, req *idempotentRequest, c *call) {
 	req.response, req.err = c.run(ctx)
 	req.abandoned = req.err != nil && ctx.Err() != nil // A job or lock granted in the meantime is released.
-	if req.abandoned || req.err != nil && toProblem(req.err).Effect == effectNone {
+	mayRunAgain := req.err != nil && (toProblem(req.err).Effect == effectNone || c.keyed)
+	if req.abandoned || mayRunAgain {
 		ic.forget(req)
 		return
 	}

@@ -274,3 +274,16 @@ func TestQueueListingByPosition(t *testing.T) {
 		}
 	})
 }
+
+// The keys parameter reads the same entries as the key parameter.
+func TestListingOfKeys(t *testing.T) {
+	withCluster(t, []*kind{mapKind}, func(c *cluster) {
+		c.want(outsider, 200, `"missing":[0]`, `GET maps/c?keys=["a"]`, "")
+		for i, key := range []string{"", "1.0", "null"} {
+			c.want(0, 200, "", "PUT maps/c?key="+key, fmt.Sprint(i))
+		}
+		c.want(outsider, 200, `[{"key":"null","value":2},{"key":"1.0","value":1},{"key":"","value":0}]`, `GET maps/c?keys=[null,1.0,1,""]`, "")
+		c.want(outsider, 400, "JSON array", "GET maps/c?keys=a", "")
+		c.want(outsider, 400, "cannot be combined", "GET maps/c?keys=[]&prefix=a", "")
+	})
+}

@@ -109,13 +109,17 @@ func getEntries(ctx context.Context, c *call) (response, error) {
 	if c.params.hasAny(prefixParam, afterParam, limitParam) {
 		return response{}, invalidf(keysParam.name, "keys cannot be combined with prefix, after or limit")
 	}
-	list, err := jsonvalue.Canonical(nil, []byte(queryParam(c.params, keysParam.name, "")))
-	if err != nil || !jsonvalue.Raw(list).IsArray() {
+	list, err := jsonvalue.Check([]byte(queryParam(c.params, keysParam.name, "")))
+	if err != nil || !list.IsArray() {
 		return response{}, invalidf(keysParam.name, `keys must be a JSON array such as ["a","b"]`)
 	}
 	var keys []collections.JSON
-	for _, element := range jsonvalue.Raw(list).Elements() {
-		key, err := parseKey(c.collection.types.Keys, keyString(collections.JSON(element)))
+	for _, element := range list.Elements() {
+		text := string(element) // as in the key parameter, which has no quotes around a string
+		if element.IsString() {
+			text = element.Text()
+		}
+		key, err := parseKey(c.collection.types.Keys, text)
 		if err != nil {
 			return response{}, err
 		}

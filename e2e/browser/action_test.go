@@ -327,7 +327,7 @@ func TestActionsApplyToWhatWasSeen(t *testing.T) {
 		list := must(collections.NewVec[string](c.net, "unknown", collections.ExpectMembers(1)))
 		must(list.PushBack(ctx, "first"))
 		var writes atomic.Int32
-		release := make(chan struct{})
+		release := make(chan struct{}, 2)
 		c.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 			if r.Method != http.MethodPost {
 				next.ServeHTTP(w, r)

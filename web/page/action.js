@@ -88,6 +88,7 @@ export async function act(s, run, onError = (error) => { s.outcome = error; }) {
 			await s.read();
 		}
 		onError(error);
+		s.outcome = s.closed ? error : s.outcome; // The place of onError is no longer shown.
 		return false;
 	} finally {
 		s.busy = false;
