@@ -20,7 +20,7 @@ import (
 //	Grant             not zero: do not wait     token floor
 //	list actions      index                     second index of a Swap
 //	Push              1: import as a failed job
-//	Claim             attempt limit
+//	Claim             attempt limit             1: see SetOmittable
 //	Complete, Extend                            claim token
 //	Detach                                      claim token
 //	Release           not zero: not an attempt  claim token
