@@ -762,8 +762,9 @@ function sleep(time, signal) {
  */
 function watchdog(time, expire) {
   if (time >= 2 ** 31) return () => {};
-  const due = performance.now() + time;
-  let timer = setTimeout(() => (performance.now() > due + 100 ? (timer = setTimeout(expire, 50)) : expire()), time);
+  const delay = Math.max(time, 0); // The caller's deadline may have just passed, and Node.js warns of a negative delay.
+  const due = performance.now() + delay;
+  let timer = setTimeout(() => (performance.now() > due + 100 ? (timer = setTimeout(expire, 50)) : expire()), delay);
   return () => clearTimeout(timer);
 }
 
