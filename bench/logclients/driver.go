@@ -1,16 +1,6 @@
 package main
 
-import (
-	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"os"
-	"os/exec"
-	"syscall"
-
-	"github.com/mosaik-go/mosaik/bench/harness"
-)
+import "encoding/json"
 
 // task is the input of a driver for one measurement.
 type task struct {
@@ -37,45 +27,3 @@ func (r result) rate() float64 { return float64(r.Items) / r.Seconds }
 
 // cost returns the client's CPU time per item in microseconds.
 func (r result) cost() float64 { return 1e6 * r.CPU / float64(r.Items) }
-
-// driver is a process that runs driver.py or driver.mjs.
-type driver struct {
-	process *os.Process
-	tasks   *json.Encoder
-	results *json.Decoder
-}
-
-// startDriver starts a command in dir. c kills it.
-func startDriver(dir string, args []string, c *harness.Cleanup) (*driver, error) {
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = dir, os.Stderr, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	input, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	output, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	c.Add(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
-	return &driver{cmd.Process, json.NewEncoder(input), json.NewDecoder(output)}, nil
-}
-
-// run sends a task and waits for its result. It kills the driver if ctx is done first.
-func (d *driver) run(ctx context.Context, t *task) (got result, err error) {
-	defer context.AfterFunc(ctx, func() { d.process.Kill() })()
-	err = d.tasks.Encode(t)
-	if err == nil {
-		err = d.results.Decode(&got)
-	}
-	if err != nil {
-		return got, fmt.Errorf("the driver has returned no result: %w", errors.Join(context.Cause(ctx), err))
-	}
-	return got, nil
-}

@@ -112,7 +112,7 @@ type cluster interface {
 type system struct {
 	cluster
 	name    string
-	drivers map[string]*driver // by language
+	drivers map[string]*server.Driver // by language
 }
 
 // The names of the languages and of the systems.
@@ -199,7 +199,7 @@ func startSystems(ctx context.Context, c *harness.Cleanup) (systems []system, er
 		names = append(names, baseName)
 	}
 	for _, name := range names {
-		s := system{name: name, drivers: map[string]*driver{}}
+		s := system{name: name, drivers: map[string]*server.Driver{}}
 		dir, err := c.TempDir()
 		if err != nil {
 			return nil, err
@@ -219,7 +219,7 @@ func startSystems(ctx context.Context, c *harness.Cleanup) (systems []system, er
 			return nil, fmt.Errorf("start %s: %w", name, err)
 		}
 		for language, args := range map[string][]string{pythonName: {*python, "-B", "driver.py"}, nodeName: {"node", "driver.mjs"}} {
-			s.drivers[language], err = startDriver(dir, args, c)
+			s.drivers[language], err = server.StartDriver(dir, args, c.Add)
 			if err != nil {
 				return nil, err
 			}
@@ -244,8 +244,7 @@ func measure(ctx context.Context, s system, r row) (got result, err error) {
 	if err != nil {
 		return got, err
 	}
-	got, err = s.drivers[r.language].run(ctx, t)
-	if err != nil {
+	if err := s.drivers[r.language].Run(ctx, t, &got); err != nil {
 		return got, err
 	}
 	if got.Seconds < t.Seconds/2 {

@@ -18,10 +18,15 @@ import (
 // Token is the bearer token of the nodes' HTTP API.
 const Token = "the-token-of-this-benchmark"
 
+// Env returns the environment in which a command finds the nodes that [Start] has started in dir.
+func Env(dir string) []string {
+	return append(os.Environ(), "MOSAIK_WEB_TOKEN="+Token, "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"), "MOSAIK_REACH=host")
+}
+
 // Start starts three nodes that store their data below dir and sync each write on a quorum. It passes the functions that
 // stop them to onStop, waits until the first node is ready, and returns the URLs of the nodes. The first node is the
-// preferred leader of all collections.
-func Start(ctx context.Context, command, dir string, onStop func(func())) (urls []string, err error) {
+// preferred leader of all collections. env has further environment variables of the nodes.
+func Start(ctx context.Context, command, dir string, onStop func(func()), env ...string) (urls []string, err error) {
 	for i := 1; i <= 3; i++ {
 		port, err := server.FreePort()
 		if err != nil {
@@ -30,7 +35,7 @@ func Start(ctx context.Context, command, dir string, onStop func(func())) (urls 
 		address := fmt.Sprint("127.0.0.1:", port)
 		cmd := exec.Command(command, "node", "bench", "--members", "3", "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", address,
 			"--tag", fmt.Sprint("node", i), "--prefer-leader", "node1")
-		cmd.Env = append(os.Environ(), "MOSAIK_WEB_TOKEN="+Token, "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"), "MOSAIK_REACH=host")
+		cmd.Env = append(Env(dir), env...)
 		if err := server.Start(ctx, cmd, nil, onStop, server.Listens(address)); err != nil {
 			return nil, err
 		}
