@@ -97,7 +97,8 @@ func compare(ctx context.Context) error {
 	starts, rows, commands := comparisons(&r)
 	selected := func(rows []comparison, suffix string) (kept []comparison) {
 		for _, row := range rows {
-			if row.name += suffix; only.MatchString("comparison, " + row.name + ", " + row.via) {
+			row.name += suffix
+			if only.MatchString("comparison, " + row.name + ", " + row.via) {
 				kept = append(kept, row)
 			}
 		}

@@ -202,9 +202,10 @@ func startFixture(ctx context.Context, c *harness.Cleanup, in input) (*target, *
 		if m := openMember(&o); i == 0 {
 			f.member, f.replicas = m, o.replicas
 		}
-		if nets = append(nets, net); o.err != nil {
+		if o.err != nil {
 			return nil, nil, o.err
 		}
+		nets = append(nets, net)
 	}
 	var o opener
 	if o.net, err = nodes.Start(ctx, c, network, ""); err != nil {

@@ -59,7 +59,8 @@ func then[T any](_ T, earlier error) func(int, error) (int, error) {
 func sum[T any](items iter.Seq[T], do func(T) (int, error)) (total int, err error) {
 	for item := range items {
 		n, err := do(item)
-		if total += n; err != nil {
+		total += n
+		if err != nil {
 			return total, err
 		}
 	}
