@@ -22,6 +22,10 @@ const scenarios = {
       await rejected("", () => values.put("k", value));
       await rejected("", () => values.put("k", { nested: [value] }));
     }
+    const circular = { members: /** @type {object[]} */ ([]) };
+    circular.members.push(circular, circular);
+    await assert.rejects(values.put("k", circular), /circular/);
+    await rejected("", () => values.put("k", { toJSON: () => NaN }));
     await rejected("", () => values.put("k", undefined));
     await rejected("", () => values.update("k", () => {}));
     await rejected("put", () => values.txn({ put: { k: undefined } }));

@@ -59,3 +59,20 @@ await copier.run(
   { signal: done.signal },
 );
 equal((await all(out.read())).map((item) => item.value).join(" "), "a a b end");
+
+// A repeated batch does not have the changes that the handler has made to its items.
+await net.createCollection("log", "js-changed");
+const original = () => ({ ...JSON.parse('{"__proto__": {"n": 1}}'), list: [{ id: 2n ** 60n }], none: null });
+await net.log("js-changed").append(original());
+const repeated = new AbortController();
+let attempts = 0;
+/** @type {Parameters<typeof cursor.run>[0]} */
+function change([{ value }]) {
+  equal(value, original());
+  value["__proto__"].n++;
+  value.list[0].id++;
+  if (++attempts === 1) throw new MosaikError(503, { message: "an outage" });
+  repeated.abort();
+}
+await net.log("js-changed").cursor("change").run(change, { signal: repeated.signal });
+equal(attempts, 2);

@@ -8,6 +8,14 @@ const bigIntPrefix = Array.from({ length: 3 }, () => Math.random().toString(36).
 // Matches a string or a number. It takes linear time only in valid JSON, where every string is terminated.
 const scalarPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
+// Matches the digits of every unsafe integer. V8 skips ahead only over characters that are written out, so /\d{16}/
+// would take almost as long as JSON.parse.
+const manyDigits = /\d\d\d\d\d\d\d\d\d{8}/;
+const maxPlainDepth = 32; // ends the recursion of isPlain in a circular value
+
+/** Report whether an object has a built-in type, such as Map, Error or Promise. @param {object} v */
+const isBuiltin = (v) => Object.prototype.toString.call(v) !== "[object Object]";
+
 /** Report whether JSON.stringify writes a value in the form that decoded reads as a BigInt. @param {unknown} v */
 const isLargeWhole = (v) => typeof v === "number" && Math.abs(v) > Number.MAX_SAFE_INTEGER && Math.abs(v) < 1e21;
 
@@ -18,6 +26,7 @@ const isLargeWhole = (v) => typeof v === "number" && Math.abs(v) > Number.MAX_SA
  * @returns {string}
  */
 export function encoded(value, exponents = true) {
+  if (isPlain(value, maxPlainDepth)) return JSON.stringify(value); // A replacer makes it several times slower.
   let found = false;
   const text = JSON.stringify([value], function (name, v) {
     wellFormed("", name);
@@ -30,6 +39,37 @@ export function encoded(value, exponents = true) {
     return bigIntPrefix + v + exponent;
   }).slice(1, -1);
   return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+(?:e0)?)"`, "g"), "$1") : text;
+}
+
+/**
+ * Report whether a value consists only of literals, arrays and plain objects that encoded neither rejects nor converts.
+ * @param {any} value @param {number} depth how many levels it may have @returns {boolean}
+ */
+function isPlain(value, depth) {
+  if (typeof value === "string") return value.isWellFormed();
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
+  if (typeof value === "boolean" || value === null) return true;
+  if (typeof value !== "object" || depth === 0 || "toJSON" in value) return false;
+  // Unlike every, findIndex visits the holes of an array.
+  if (Array.isArray(value)) return value.findIndex((member) => !isPlain(member, depth - 1)) < 0;
+  if (Object.getPrototypeOf(value) !== Object.prototype || isBuiltin(value)) return false;
+  for (const name in value) {
+    const member = value[name];
+    if (!name.isWellFormed() || (member !== undefined && !isPlain(member, depth - 1))) return false;
+  }
+  return true;
+}
+
+/**
+ * Return a deep copy of a result of decoded. structuredClone takes ten times as long.
+ * @template T @param {T} value @returns {T}
+ */
+export function copyOfDecoded(value) {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return /** @type {T} */ (value.map(copyOfDecoded));
+  const copy = { ...value };
+  for (const name of /** @type {(keyof T)[]} */ (Object.keys(copy))) copy[name] = copyOfDecoded(copy[name]);
+  return copy;
 }
 
 /** Return a key, a priority or an amount in the form in which a whole number is an exact integer. @param {any} value */
@@ -48,8 +88,7 @@ function unrepresentable(parent, name, value) {
   if (ArrayBuffer.isView(parent[name])) return "binary data; convert it to Base64"; // A Buffer has a toJSON method.
   const prototype = Object.getPrototypeOf(value);
   const plain = !prototype || !Object.getPrototypeOf(prototype);
-  const builtin = Object.prototype.toString.call(value) !== "[object Object]"; // such as a Map, an Error or a Promise
-  if (!builtin && (plain || Object.keys(value).length > 0)) return "";
+  if (!isBuiltin(value) && (plain || Object.keys(value).length > 0)) return "";
   return `this ${value.constructor?.name || "object"}; convert it to a plain object, an array or a string`;
 }
 
@@ -58,14 +97,14 @@ function unrepresentable(parent, name, value) {
  * @param {string} field @param {string} text
  */
 function wellFormed(field, text) {
-  if (!/\p{Surrogate}/u.test(text)) return text;
+  if (text.isWellFormed()) return text;
   throw invalid(field, `the string ${JSON.stringify(text.slice(0, 80))} has a lone surrogate`);
 }
 
 /** Parse JSON. An integer outside the safe range becomes a BigInt. @param {string} text @returns {any} */
 export function decoded(text) {
   const value = JSON.parse(text); // It also validates the text for scalarPattern.
-  if (!/\d{16}/.test(text)) return value;
+  if (!manyDigits.test(text)) return value;
   const safe = text.replace(scalarPattern, (part) =>
     /^-?\d{16,}$/.test(part) && !Number.isSafeInteger(Number(part)) ? `"${bigIntPrefix}${part}"` : part,
   );
@@ -133,7 +172,8 @@ export function queryText(query) {
     else if (textParameters.includes(name) && typeof (value ?? "") !== "string")
       throw invalid(name, `${name} must be a string, not ${typeof value}`);
     else if (typeof value === "number" && value !== 0) search.append(name, durationText(value));
-    else for (const v of [value].flat().filter(Boolean)) search.append(name, wellFormed(name, String(v)));
+    else
+      for (const v of Array.isArray(value) ? value : [value]) if (v) search.append(name, wellFormed(name, String(v)));
   }
   return `${search}` && "?" + search;
 }

@@ -1,5 +1,6 @@
 // Stages: a cursor that passes batches of items to a handler.
 
+import { copyOfDecoded } from "./encoding.mjs";
 import { hasCode, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
 import { checkStep } from "./handlers.mjs";
 import { withSteps } from "./steps.mjs";
@@ -75,7 +76,7 @@ export async function runBatches(claim, { from, pinned = [] }, nextBatch, handle
     /** @type {StepUses} */
     const steps = {};
     try {
-      const items = structuredClone(batch); // The handler may change them, and the batch may be repeated.
+      const items = copyOfDecoded(batch); // The handler may change them, and the batch may be repeated.
       await withSteps(steps, () => handler(batchOf(items, claim, steps), { signal }));
       return true;
     } catch (e) {
