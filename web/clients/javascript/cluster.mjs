@@ -164,7 +164,7 @@ class ReachedCollections {
 
 /** Return the paths of the collections that a request addresses. @param {APIRequest} request @returns {string[]} */
 const collectionsOf = ({ path, query }) =>
-  (query?.of ?? [path]).flatMap((/** @type {string} */ p) => collectionPrefix.exec(p) ?? []);
+  (query?.of ?? [path]).map((/** @type {string} */ p) => collectionPrefix.exec(p)?.[0]).filter(Boolean);
 
 /**
  * Split at commas and white space. After a query, which may contain both, only a scheme starts a new URL.

@@ -16,12 +16,14 @@
  * @property {(name: string) => string} header returns "" for a missing header; name is in lower case
  * @property {() => Promise<Uint8Array | undefined>} read returns the next part of the body, or undefined at its end
  *
- * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient
+ * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient url has a path, and is
+ *   normalized and percent-encoded.
  */
 
 const maxRedirects = 20; // as in fetch
 const maxWorkerName = 128; // bytes
 const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
+const fetchHeaders = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
 
 /** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
@@ -129,18 +131,31 @@ function acceptsAddress(dispatcher) {
  * @param {string} url @param {Pick<HTTPRequest, "headers" | "address">} request
  */
 function atAddress(url, { headers, address }) {
+  if (!address) return { target: url, headers };
   const target = new URL(url);
-  if (!address) return { target, headers };
   const { host } = target;
   target.hostname = address.includes(":") ? `[${address}]` : address;
-  return { target, headers: { ...headers, Host: host } };
+  return { target: target.href, headers: { ...headers, Host: host } };
+}
+
+/**
+ * Return the value of a response header, or "". Most headers are never read, so only the candidates are decoded.
+ * @param {any[]} fields names and values as buffers @param {string} name in lower case @returns {string}
+ */
+function headerOf(fields, name) {
+  for (let i = 0; i < fields.length; i += 2) {
+    if (fields[i].length === name.length && fields[i].toString("latin1").toLowerCase() === name)
+      return fields[i + 1].toString("latin1");
+  }
+  return "";
 }
 
 /**
  * Send a request through an undici dispatcher. That takes a fraction of the CPU time of fetch, but follows no redirects.
  * @param {any} dispatcher @param {string} url @param {HTTPRequest} request @returns {Promise<HTTPResponse>}
  */
-function dispatch(dispatcher, url, { method, body, signal, ...request }) {
+function dispatch(dispatcher, url, request) {
+  const { method, body, signal } = request;
   return new Promise((resolve, reject) => {
     /** @type {Uint8Array[]} */
     const parts = [];
@@ -173,20 +188,17 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
     });
     const address = request.address && acceptsAddress(dispatcher) ? request.address : undefined;
     const { target, headers } = atAddress(url, { headers: request.headers, address });
-    const { origin, pathname, search } = target;
-    const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
+    const pathStart = target.indexOf("/", "https://".length);
+    const [origin, path] = [target.slice(0, pathStart), target.slice(pathStart)];
     dispatcher.dispatch(
-      { origin, path: pathname + search, method, headers: { ...headers, ...defaults }, body },
+      { origin, path, method, headers: { ...headers, ...fetchHeaders }, body },
       {
         onConnect: (/** @type {(reason: unknown) => void} */ cancel) =>
           signal.aborted ? cancel(signal.reason) : void (abort = cancel),
         /** @param {number} status @param {any[]} fields names and values as buffers @param {() => void} resumeBody */
         onHeaders(status, fields, resumeBody) {
-          const texts = fields.map((field) => field.toString("latin1"));
-          const header = (/** @type {string} */ name) =>
-            texts.find((_, i) => i % 2 === 1 && texts[i - 1].toLowerCase() === name) ?? "";
           resume = resumeBody;
-          if (status >= 200) resolve({ status, header, read });
+          if (status >= 200) resolve({ status, header: (name) => headerOf(fields, name), read });
           return true;
         },
         onData(/** @type {Uint8Array} */ part) {
