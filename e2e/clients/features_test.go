@@ -40,6 +40,7 @@ func TestFeatures(t *testing.T) {
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
+		{node, "updates", "run"},
 		{python, "ephemeral", "blocking aio"},
 		{node, "ephemeral", "run"},
 		{python, "steps", "jobs stage aio changed"},

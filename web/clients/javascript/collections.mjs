@@ -4,6 +4,7 @@ import { durationText, exactInteger, identifier, keyText, positionPath, quoted }
 import { invalid, isConflict, isMissing, MosaikError, rejectUnknownOptions } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
 import { withLease } from "./leases.mjs";
+import { awaitPermits, Permit } from "./limits.mjs";
 import { interruptible, signalOf } from "./signals.mjs";
 import { StepTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
@@ -12,6 +13,8 @@ import { StepTransport } from "./transport.mjs";
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { StepQuery, Transport } from "./transport.mjs" */
+
+const maxTurnWait = 1000; // after which an update tries out of turn, because another one's function may be blocked
 
 /**
  * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
@@ -247,49 +250,24 @@ export class MosaikMap extends Collection {
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
    * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
+   *
+   * After a conflict, the updates of a key in this process take turns. Each waits at most 1 s for its turn.
    * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
    * @returns {Promise<T>}
    */
   async update(key, change, options) {
     const signal = signalOf("update", options);
-    const query = { key };
-    const { isStep } = this._transport;
-    /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
-    const swap = (body, headers) =>
-      this._write("PUT", "", { query: { key, update: isStep }, body, headers, signal }).catch((e) => {
-        if (!isConflict(e)) throw e;
-      });
-    for (;;) {
-      let old;
-      /** @type {Record<string, string>} */
-      let headers = { "If-None-Match": "*" };
-      try {
-        const current = await this._transport.send({
-          method: "GET",
-          path: this._path,
-          query: { ...query, strong: true },
-          signal,
-        });
-        old = current.value;
-        headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
-      } catch (e) {
-        if (!isMissing(e)) throw e;
+    const { limits } = this._transport.cluster;
+    const turn = new Permit(limits, `updates of ${this._path} ${keyText(key)}`, 1);
+    try {
+      // After a conflict, the updates of this process take turns, because only one of them could succeed.
+      for (let isContended = limits.inUse.has(turn.name); ; isContended = true) {
+        if (isContended && !turn.request()) await awaitPermits([turn], performance.now() + maxTurnWait, signal);
+        const applied = await tryUpdate(this._transport, this._path, key, change, signal);
+        if (applied) return applied.value;
       }
-      if (headers["If-Match"] === "") {
-        const message = "the response has no ETag: the proxy must pass this header on";
-        throw new MosaikError(0, { code: "failed_precondition", message });
-      }
-      let value;
-      try {
-        value = await change(old);
-      } catch (e) {
-        // The cause may be the step's own write in an earlier attempt.
-        const first = isStep && (await swap(null, { "If-Match": '"none"' }));
-        if (first) return first.value;
-        throw e;
-      }
-      const written = await swap(value, headers);
-      if (written) return isStep ? written.value : value;
+    } finally {
+      turn.release();
     }
   }
 
@@ -521,4 +499,43 @@ export class Stream {
 function checkedLease(lease) {
   if (lease >= 100 && lease <= 3_600_000) return lease;
   throw invalid("lease", `lease must be from 100 to 3600000 ms, not ${lease}`);
+}
+
+/**
+ * Make one attempt of MosaikMap.update. Return undefined if another write has interfered.
+ * @param {Transport} transport @param {string} path @param {any} key @param {(value: any) => unknown} change
+ * @param {AbortSignal} [signal] @returns {Promise<{value: any} | undefined>}
+ */
+async function tryUpdate(transport, path, key, change, signal) {
+  const { isStep } = transport;
+  /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
+  const swap = (body, headers) =>
+    transport.ask({ method: "PUT", path, query: { key, update: isStep }, body, headers, signal }).catch((e) => {
+      if (!isConflict(e)) throw e;
+    });
+  let old;
+  /** @type {Record<string, string>} */
+  let headers = { "If-None-Match": "*" };
+  try {
+    const current = await transport.send({ method: "GET", path, query: { key, strong: true }, signal });
+    old = current.value;
+    headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
+  } catch (e) {
+    if (!isMissing(e)) throw e;
+  }
+  if (headers["If-Match"] === "") {
+    const message = "the response has no ETag: the proxy must pass this header on";
+    throw new MosaikError(0, { code: "failed_precondition", message });
+  }
+  let value;
+  try {
+    value = await change(old);
+  } catch (e) {
+    // The cause may be the step's own write in an earlier attempt.
+    const first = isStep && (await swap(null, { "If-Match": '"none"' }));
+    if (first) return first;
+    throw e;
+  }
+  const written = await swap(value, headers);
+  return written && (isStep ? written : { value });
 }

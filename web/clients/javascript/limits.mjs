@@ -149,19 +149,27 @@ export class Limits {
   async wait(permits, until, signal, isCall = false) {
     if (signal?.aborted || permits.some((permit) => permit.granted)) return;
     if (this.#queued >= maxQueued) throw notSent();
-    let [stopTimer, forget] = [() => {}, () => {}];
     this.#queued++;
     this.#queuedCalls += Number(isCall);
-    await new Promise((resolve) => {
-      const wake = () => resolve(undefined);
-      for (const permit of permits) permit.onWake = wake;
-      [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
-    });
+    await awaitPermits(permits, until, signal);
     this.#queued--;
     this.#queuedCalls -= Number(isCall);
-    stopTimer();
-    forget();
   }
+}
+
+/**
+ * Wait like Limits.wait for permits that are queued, but without counting as a queued request.
+ * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal]
+ */
+export async function awaitPermits(permits, until, signal) {
+  let [stopTimer, forget] = [() => {}, () => {}];
+  await new Promise((resolve) => {
+    const wake = () => resolve(undefined);
+    for (const permit of permits) permit.onWake = wake;
+    [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
+  });
+  stopTimer();
+  forget();
 }
 
 export function notSent() {
