@@ -227,6 +227,14 @@ const bigIntPrefix = Array.from({ length: 3 }, () => Math.random().toString(36).
 // Matches a string or a number. It takes linear time only in valid JSON, where every string is terminated.
 const scalarPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
+// Matches the digits of every unsafe integer. V8 skips ahead only over characters that are written out, so /\d{16}/
+// would take almost as long as JSON.parse.
+const manyDigits = /\d\d\d\d\d\d\d\d\d{8}/;
+const maxPlainDepth = 32; // ends the recursion of isPlain in a circular value
+
+/** Report whether an object has a built-in type, such as Map, Error or Promise. @param {object} v */
+const isBuiltin = (v) => Object.prototype.toString.call(v) !== "[object Object]";
+
 /** Report whether JSON.stringify writes a value in the form that decoded reads as a BigInt. @param {unknown} v */
 const isLargeWhole = (v) => typeof v === "number" && Math.abs(v) > Number.MAX_SAFE_INTEGER && Math.abs(v) < 1e21;
 
@@ -237,6 +245,7 @@ const isLargeWhole = (v) => typeof v === "number" && Math.abs(v) > Number.MAX_SA
  * @returns {string}
  */
 function encoded(value, exponents = true) {
+  if (isPlain(value, maxPlainDepth)) return JSON.stringify(value); // A replacer makes it several times slower.
   let found = false;
   const text = JSON.stringify([value], function (name, v) {
     wellFormed("", name);
@@ -249,6 +258,37 @@ function encoded(value, exponents = true) {
     return bigIntPrefix + v + exponent;
   }).slice(1, -1);
   return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+(?:e0)?)"`, "g"), "$1") : text;
+}
+
+/**
+ * Report whether a value consists only of literals, arrays and plain objects that encoded neither rejects nor converts.
+ * @param {any} value @param {number} depth how many levels it may have @returns {boolean}
+ */
+function isPlain(value, depth) {
+  if (typeof value === "string") return value.isWellFormed();
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
+  if (typeof value === "boolean" || value === null) return true;
+  if (typeof value !== "object" || depth === 0 || "toJSON" in value) return false;
+  // Unlike every, findIndex visits the holes of an array.
+  if (Array.isArray(value)) return value.findIndex((member) => !isPlain(member, depth - 1)) < 0;
+  if (Object.getPrototypeOf(value) !== Object.prototype || isBuiltin(value)) return false;
+  for (const name in value) {
+    const member = value[name];
+    if (!name.isWellFormed() || (member !== undefined && !isPlain(member, depth - 1))) return false;
+  }
+  return true;
+}
+
+/**
+ * Return a deep copy of a result of decoded. structuredClone takes ten times as long.
+ * @template T @param {T} value @returns {T}
+ */
+function copyOfDecoded(value) {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return /** @type {T} */ (value.map(copyOfDecoded));
+  const copy = { ...value };
+  for (const name of /** @type {(keyof T)[]} */ (Object.keys(copy))) copy[name] = copyOfDecoded(copy[name]);
+  return copy;
 }
 
 /** Return a key, a priority or an amount in the form in which a whole number is an exact integer. @param {any} value */
@@ -267,8 +307,7 @@ function unrepresentable(parent, name, value) {
   if (ArrayBuffer.isView(parent[name])) return "binary data; convert it to Base64"; // A Buffer has a toJSON method.
   const prototype = Object.getPrototypeOf(value);
   const plain = !prototype || !Object.getPrototypeOf(prototype);
-  const builtin = Object.prototype.toString.call(value) !== "[object Object]"; // such as a Map, an Error or a Promise
-  if (!builtin && (plain || Object.keys(value).length > 0)) return "";
+  if (!isBuiltin(value) && (plain || Object.keys(value).length > 0)) return "";
   return `this ${value.constructor?.name || "object"}; convert it to a plain object, an array or a string`;
 }
 
@@ -277,14 +316,14 @@ function unrepresentable(parent, name, value) {
  * @param {string} field @param {string} text
  */
 function wellFormed(field, text) {
-  if (!/\p{Surrogate}/u.test(text)) return text;
+  if (text.isWellFormed()) return text;
   throw invalid(field, `the string ${JSON.stringify(text.slice(0, 80))} has a lone surrogate`);
 }
 
 /** Parse JSON. An integer outside the safe range becomes a BigInt. @param {string} text @returns {any} */
 function decoded(text) {
   const value = JSON.parse(text); // It also validates the text for scalarPattern.
-  if (!/\d{16}/.test(text)) return value;
+  if (!manyDigits.test(text)) return value;
   const safe = text.replace(scalarPattern, (part) =>
     /^-?\d{16,}$/.test(part) && !Number.isSafeInteger(Number(part)) ? `"${bigIntPrefix}${part}"` : part,
   );
@@ -352,7 +391,8 @@ function queryText(query) {
     else if (textParameters.includes(name) && typeof (value ?? "") !== "string")
       throw invalid(name, `${name} must be a string, not ${typeof value}`);
     else if (typeof value === "number" && value !== 0) search.append(name, durationText(value));
-    else for (const v of [value].flat().filter(Boolean)) search.append(name, wellFormed(name, String(v)));
+    else
+      for (const v of Array.isArray(value) ? value : [value]) if (v) search.append(name, wellFormed(name, String(v)));
   }
   return `${search}` && "?" + search;
 }
@@ -378,12 +418,14 @@ function queryText(query) {
  * @property {(name: string) => string} header returns "" for a missing header; name is in lower case
  * @property {() => Promise<Uint8Array | undefined>} read returns the next part of the body, or undefined at its end
  *
- * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient
+ * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient url has a path, and is
+ *   normalized and percent-encoded.
  */
 
 const maxRedirects = 20; // as in fetch
 const maxWorkerName = 128; // bytes
 const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
+const fetchHeaders = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
 
 /** Return an environment variable if it is set. @param {string} name @returns {string | undefined} */
 const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name];
@@ -491,18 +533,31 @@ function acceptsAddress(dispatcher) {
  * @param {string} url @param {Pick<HTTPRequest, "headers" | "address">} request
  */
 function atAddress(url, { headers, address }) {
+  if (!address) return { target: url, headers };
   const target = new URL(url);
-  if (!address) return { target, headers };
   const { host } = target;
   target.hostname = address.includes(":") ? `[${address}]` : address;
-  return { target, headers: { ...headers, Host: host } };
+  return { target: target.href, headers: { ...headers, Host: host } };
+}
+
+/**
+ * Return the value of a response header, or "". Most headers are never read, so only the candidates are decoded.
+ * @param {any[]} fields names and values as buffers @param {string} name in lower case @returns {string}
+ */
+function headerOf(fields, name) {
+  for (let i = 0; i < fields.length; i += 2) {
+    if (fields[i].length === name.length && fields[i].toString("latin1").toLowerCase() === name)
+      return fields[i + 1].toString("latin1");
+  }
+  return "";
 }
 
 /**
  * Send a request through an undici dispatcher. That takes a fraction of the CPU time of fetch, but follows no redirects.
  * @param {any} dispatcher @param {string} url @param {HTTPRequest} request @returns {Promise<HTTPResponse>}
  */
-function dispatch(dispatcher, url, { method, body, signal, ...request }) {
+function dispatch(dispatcher, url, request) {
+  const { method, body, signal } = request;
   return new Promise((resolve, reject) => {
     /** @type {Uint8Array[]} */
     const parts = [];
@@ -535,20 +590,17 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
     });
     const address = request.address && acceptsAddress(dispatcher) ? request.address : undefined;
     const { target, headers } = atAddress(url, { headers: request.headers, address });
-    const { origin, pathname, search } = target;
-    const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
+    const pathStart = target.indexOf("/", "https://".length);
+    const [origin, path] = [target.slice(0, pathStart), target.slice(pathStart)];
     dispatcher.dispatch(
-      { origin, path: pathname + search, method, headers: { ...headers, ...defaults }, body },
+      { origin, path, method, headers: { ...headers, ...fetchHeaders }, body },
       {
         onConnect: (/** @type {(reason: unknown) => void} */ cancel) =>
           signal.aborted ? cancel(signal.reason) : void (abort = cancel),
         /** @param {number} status @param {any[]} fields names and values as buffers @param {() => void} resumeBody */
         onHeaders(status, fields, resumeBody) {
-          const texts = fields.map((field) => field.toString("latin1"));
-          const header = (/** @type {string} */ name) =>
-            texts.find((_, i) => i % 2 === 1 && texts[i - 1].toLowerCase() === name) ?? "";
           resume = resumeBody;
-          if (status >= 200) resolve({ status, header, read });
+          if (status >= 200) resolve({ status, header: (name) => headerOf(fields, name), read });
           return true;
         },
         onData(/** @type {Uint8Array} */ part) {
@@ -2660,19 +2712,27 @@ class Limits {
   async wait(permits, until, signal, isCall = false) {
     if (signal?.aborted || permits.some((permit) => permit.granted)) return;
     if (this.#queued >= maxQueued) throw notSent();
-    let [stopTimer, forget] = [() => {}, () => {}];
     this.#queued++;
     this.#queuedCalls += Number(isCall);
-    await new Promise((resolve) => {
-      const wake = () => resolve(undefined);
-      for (const permit of permits) permit.onWake = wake;
-      [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
-    });
+    await awaitPermits(permits, until, signal);
     this.#queued--;
     this.#queuedCalls -= Number(isCall);
-    stopTimer();
-    forget();
   }
+}
+
+/**
+ * Wait like Limits.wait for permits that are queued, but without counting as a queued request.
+ * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal]
+ */
+async function awaitPermits(permits, until, signal) {
+  let [stopTimer, forget] = [() => {}, () => {}];
+  await new Promise((resolve) => {
+    const wake = () => resolve(undefined);
+    for (const permit of permits) permit.onWake = wake;
+    [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
+  });
+  stopTimer();
+  forget();
 }
 
 function notSent() {
@@ -3466,6 +3526,8 @@ class StepTransport extends Transport {
 // Maps, sets, lists, cells and streams.
 
 
+const maxTurnWait = 1000; // after which an update tries out of turn, because another one's function may be blocked
+
 /**
  * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
  * @property {any} value
@@ -3700,49 +3762,24 @@ class MosaikMap extends Collection {
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
    * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
+   *
+   * After a conflict, the updates of a key in this process take turns. Each waits at most 1 s for its turn.
    * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
    * @returns {Promise<T>}
    */
   async update(key, change, options) {
     const signal = signalOf("update", options);
-    const query = { key };
-    const { isStep } = this._transport;
-    /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
-    const swap = (body, headers) =>
-      this._write("PUT", "", { query: { key, update: isStep }, body, headers, signal }).catch((e) => {
-        if (!isConflict(e)) throw e;
-      });
-    for (;;) {
-      let old;
-      /** @type {Record<string, string>} */
-      let headers = { "If-None-Match": "*" };
-      try {
-        const current = await this._transport.send({
-          method: "GET",
-          path: this._path,
-          query: { ...query, strong: true },
-          signal,
-        });
-        old = current.value;
-        headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
-      } catch (e) {
-        if (!isMissing(e)) throw e;
+    const { limits } = this._transport.cluster;
+    const turn = new Permit(limits, `updates of ${this._path} ${keyText(key)}`, 1);
+    try {
+      // After a conflict, the updates of this process take turns, because only one of them could succeed.
+      for (let isContended = limits.inUse.has(turn.name); ; isContended = true) {
+        if (isContended && !turn.request()) await awaitPermits([turn], performance.now() + maxTurnWait, signal);
+        const applied = await tryUpdate(this._transport, this._path, key, change, signal);
+        if (applied) return applied.value;
       }
-      if (headers["If-Match"] === "") {
-        const message = "the response has no ETag: the proxy must pass this header on";
-        throw new MosaikError(0, { code: "failed_precondition", message });
-      }
-      let value;
-      try {
-        value = await change(old);
-      } catch (e) {
-        // The cause may be the step's own write in an earlier attempt.
-        const first = isStep && (await swap(null, { "If-Match": '"none"' }));
-        if (first) return first.value;
-        throw e;
-      }
-      const written = await swap(value, headers);
-      if (written) return isStep ? written.value : value;
+    } finally {
+      turn.release();
     }
   }
 
@@ -3974,6 +4011,45 @@ class Stream {
 function checkedLease(lease) {
   if (lease >= 100 && lease <= 3_600_000) return lease;
   throw invalid("lease", `lease must be from 100 to 3600000 ms, not ${lease}`);
+}
+
+/**
+ * Make one attempt of MosaikMap.update. Return undefined if another write has interfered.
+ * @param {Transport} transport @param {string} path @param {any} key @param {(value: any) => unknown} change
+ * @param {AbortSignal} [signal] @returns {Promise<{value: any} | undefined>}
+ */
+async function tryUpdate(transport, path, key, change, signal) {
+  const { isStep } = transport;
+  /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
+  const swap = (body, headers) =>
+    transport.ask({ method: "PUT", path, query: { key, update: isStep }, body, headers, signal }).catch((e) => {
+      if (!isConflict(e)) throw e;
+    });
+  let old;
+  /** @type {Record<string, string>} */
+  let headers = { "If-None-Match": "*" };
+  try {
+    const current = await transport.send({ method: "GET", path, query: { key, strong: true }, signal });
+    old = current.value;
+    headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
+  } catch (e) {
+    if (!isMissing(e)) throw e;
+  }
+  if (headers["If-Match"] === "") {
+    const message = "the response has no ETag: the proxy must pass this header on";
+    throw new MosaikError(0, { code: "failed_precondition", message });
+  }
+  let value;
+  try {
+    value = await change(old);
+  } catch (e) {
+    // The cause may be the step's own write in an earlier attempt.
+    const first = isStep && (await swap(null, { "If-Match": '"none"' }));
+    if (first) return first;
+    throw e;
+  }
+  const written = await swap(value, headers);
+  return written && (isStep ? written : { value });
 }
 
 
@@ -5840,7 +5916,7 @@ async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop
     /** @type {StepUses} */
     const steps = {};
     try {
-      const items = structuredClone(batch); // The handler may change them, and the batch may be repeated.
+      const items = copyOfDecoded(batch); // The handler may change them, and the batch may be repeated.
       await withSteps(steps, () => handler(batchOf(items, claim, steps), { signal }));
       return true;
     } catch (e) {
@@ -6761,7 +6837,7 @@ class ReachedCollections {
 
 /** Return the paths of the collections that a request addresses. @param {APIRequest} request @returns {string[]} */
 const collectionsOf = ({ path, query }) =>
-  (query?.of ?? [path]).flatMap((/** @type {string} */ p) => collectionPrefix.exec(p) ?? []);
+  (query?.of ?? [path]).map((/** @type {string} */ p) => collectionPrefix.exec(p)?.[0]).filter(Boolean);
 
 /**
  * Split at commas and white space. After a query, which may contain both, only a scheme starts a new URL.

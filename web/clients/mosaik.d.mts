@@ -750,6 +750,8 @@ declare class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> e
     /**
      * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
      * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
+     *
+     * After a conflict, the updates of a key in this process take turns. Each waits at most 1 s for its turn.
      * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
      * @returns {Promise<T>}
      */
