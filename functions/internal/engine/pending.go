@@ -85,13 +85,13 @@ func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 		if len(f.Body) > p.missing {
 			return r, false, link.Violation("call %d has more bytes than were announced", f.Call)
 		}
-		p.body = append(p.body, f.Body...)
+		p.body = appendPart(p.body, f.Body, p.missing)
 		p.missing -= len(f.Body)
 	default:
 		if p.missing > 0 {
 			return r, false, link.Violation("a message of call %d starts inside another message", f.Call)
 		}
-		p.body, p.missing, p.item, p.load = copyBody(f), int(f.Size)-len(f.Body), f.Kind == wire.KindItem, f.Load
+		p.body, p.missing, p.item, p.load = appendPart(nil, f.Body, int(f.Size)), int(f.Size)-len(f.Body), f.Kind == wire.KindItem, f.Load
 		p.response = p.binding.response
 	}
 	if p.missing > 0 {

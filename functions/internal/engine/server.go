@@ -123,7 +123,7 @@ func (srv *server) handle(f *wire.Frame) error {
 		case len(f.Body) > c.missing:
 			return link.Violation("call %d has more than its %d bytes", f.Call, c.size)
 		default:
-			c.body = append(c.body, f.Body...)
+			c.body = appendPart(c.body, f.Body, c.missing)
 			c.missing -= len(f.Body)
 			if c.missing == 0 && c.stopExpiry() {
 				srv.dispatch(c)
@@ -152,7 +152,7 @@ func (srv *server) find(call uint64) *Call {
 
 func (srv *server) handleCall(f *wire.Frame, b *binding) error {
 	c := &Call{port: srv, caller: srv.Peer, number: f.Call, binding: b, size: int(f.Size), missing: int(f.Size) - len(f.Body)}
-	c.body = copyBody(f)
+	c.body = appendPart(nil, f.Body, c.size)
 	c.setTraceParent(f.Parent, srv.svc)
 	c.initContext(time.Duration(min(f.Timeout, math.MaxInt64/1000)) * time.Microsecond)
 	srv.mu.Lock()
@@ -179,10 +179,14 @@ func (srv *server) handleCall(f *wire.Frame, b *binding) error {
 	return nil
 }
 
-// copyBody returns a copy of the first part of a message. The capacity is proportional to the received bytes, not to
-// the announced size.
-func copyBody(f *wire.Frame) []byte {
-	return append(make([]byte, 0, min(int(f.Size), 2*len(f.Body))), f.Body...)
+// appendPart appends a part to a message that lacks missing bytes, including the part. The capacity is at most twice the
+// received bytes, whatever size the peer has announced. It doubles, because the smaller steps of append would copy a
+// large message five times.
+func appendPart(body, part []byte, missing int) []byte {
+	if received := len(body) + len(part); body == nil || received > cap(body) {
+		body = append(make([]byte, 0, min(len(body)+missing, 2*received)), body...)
+	}
+	return append(body, part...)
 }
 
 // dispatch passes a call whose request has arrived completely to its handler.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -65,4 +66,28 @@ func numberedCopies(f wire.Frame, n int) (all []wire.Frame) {
 		all = append(all, f)
 	}
 	return all
+}
+
+// A peer cannot reserve memory by announcing a size, and a large message is not copied again and again.
+func TestAppendPartGrowsWithReceivedBytes(t *testing.T) {
+	const size = 100*wire.MaxPart + 1
+	message := []byte(strings.Repeat("abcdefg", size)[:size])
+	var body []byte
+	allocated := 0
+	for part := range slices.Chunk(message, wire.MaxPart) {
+		before := cap(body)
+		body = appendPart(body, part, size-len(body))
+		if cap(body) != before {
+			allocated += cap(body)
+		}
+		if cap(body) > min(2*len(body), size) {
+			t.Fatalf("the capacity is %d after %d of %d bytes", cap(body), len(body), size)
+		}
+	}
+	if !slices.Equal(body, message) {
+		t.Error("the message has changed")
+	}
+	if allocated > 3*size {
+		t.Errorf("allocated %d bytes for a message of %d", allocated, size)
+	}
 }
