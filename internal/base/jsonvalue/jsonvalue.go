@@ -84,18 +84,22 @@ func Append(dst []byte, v any) []byte {
 
 // AppendString appends the canonical form of a string, which must be valid UTF-8.
 func AppendString(dst []byte, s string) []byte {
-	dst = append(dst, '"')
+	dst = append(slices.Grow(dst, len(s)+len(`""`)), '"')
+	copied := 0
 	for i := range len(s) {
-		switch b := s[i]; {
-		case b == '"' || b == '\\':
+		b := s[i]
+		if b >= ' ' && b != '"' && b != '\\' && b != 0x7f {
+			continue
+		}
+		dst, copied = append(dst, s[copied:i]...), i+1
+		switch b {
+		case '"', '\\':
 			dst = append(dst, '\\', b)
-		case b == '\n':
+		case '\n':
 			dst = append(dst, '\\', 'n')
-		case b < ' ' || b == 0x7f:
-			dst = fmt.Appendf(dst, `\u%04x`, b)
 		default:
-			dst = append(dst, b)
+			dst = fmt.Appendf(dst, `\u%04x`, b)
 		}
 	}
-	return append(dst, '"')
+	return append(append(dst, s[copied:]...), '"')
 }
