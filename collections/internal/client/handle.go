@@ -36,7 +36,7 @@ type Handle interface {
 	FetchKeys(ctx context.Context, keys []any) ([]Fetched, error)
 
 	// Pages reads pages and calls add for their elements, until add returns false, the elements end, or next returns false
-	// after a page. It returns the last page without its items.
+	// after a page. It returns the last page without its items. f is valid only until add returns.
 	Pages(ctx context.Context, r PageRequest, add func(position int, f *Fetched) bool, next func() bool) (Page, error)
 
 	// Changes is watch with an error. Unless follow is set, it returns when it has caught up.

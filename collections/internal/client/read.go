@@ -202,7 +202,7 @@ func (cl *Client) sortedPages(ctx context.Context, r PageRequest, sorter *coding
 		return Page{}, err
 	}
 	collect := func(_ int, f *Fetched) bool {
-		sorter.Add(f.Key, f)
+		sorter.Add(f.Key, new(*f))
 		return true
 	}
 	p := Page{Version: start.Version, Resume: start.Resume}
@@ -232,6 +232,7 @@ func (cl *Client) storedPages(ctx context.Context, r PageRequest, add func(int, 
 	}
 	x.Stale = exchange.IsStale(ctx)
 	more := true
+	var fetched Fetched
 	deliver := func() bool {
 		more = false
 		cl.learnSchema(&x.Schema)
@@ -241,7 +242,8 @@ func (cl *Client) storedPages(ctx context.Context, r PageRequest, add func(int, 
 		}
 		first := x.Next - len(x.Rows) // Only a list uses the positions.
 		for i, job := range x.Rows {
-			if !add(first+i, &Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}) {
+			fetched = Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}
+			if !add(first+i, &fetched) {
 				return false
 			}
 		}

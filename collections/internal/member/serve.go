@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -132,6 +133,9 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 			x.More = len(x.Rows) >= x.Limit || size >= maxBytes
 			if x.More {
 				break
+			}
+			if len(x.Rows) == cap(x.Rows) { // The smaller steps of append would allocate five times the size of a large page.
+				x.Rows = slices.Grow(x.Rows, min(len(x.Rows), x.Limit-len(x.Rows)))
 			}
 			x.Rows = append(x.Rows, row)
 			size += len(row.Key) + len(row.Priority) + len(row.Value.Data) + len(row.Job.Worker) + len(row.Job.LastError)
