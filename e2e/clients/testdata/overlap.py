@@ -1,5 +1,9 @@
-"""Runs 100 jobs that sleep for their value in milliseconds. Prints the numbers of attempts and completed jobs."""
+"""Runs 100 jobs that sleep for their value in milliseconds. Prints the numbers of attempts and completed jobs.
 
+The optional argument is the number of workers.
+"""
+
+import sys
 import threading
 import time
 
@@ -17,5 +21,5 @@ def nap(job: mosaik.Job) -> None:
     time.sleep(job.value / 1000)
 
 
-queue.run_pool(nap, workers=8, stop=stop)
+queue.run_pool(nap, workers=int(sys.argv[1]) if sys.argv[1:] else 8, stop=stop)
 print(len(started), queue.stats()["completed"])

@@ -16,7 +16,7 @@ from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
 from ._failures import worker_header
 from ._handlers import complete_job
-from ._runtime import Flag, Stopwatch
+from ._runtime import Flag, Latch, Stopwatch
 
 _MAX_BATCHED_RESULT = 4096  # bytes
 _MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
@@ -28,7 +28,7 @@ _PIPELINE_DEPTH = 8  # batches per round trip to a distant server, and also the 
 
 @dataclasses.dataclass
 class _Waiter:
-    served: Flag
+    served: Latch
     claimed: tuple[Any, Stopwatch] | None = None
     loss: Mapping[str, Any] | None = None  # the items that a log has removed before any worker took them
 
@@ -48,12 +48,16 @@ class _Sender:
 
 
 class JobBatcher:
-    """Claims jobs only for idle workers. Batches overlap only if the server is distant. Safe for concurrent use."""
+    """Claims jobs only for idle workers. It is safe for concurrent use.
 
-    def __init__(self, source: JobClaimer, lease: float, draining: Flag) -> None:
+    Batches overlap if the server is distant, or if one batch cannot serve all workers.
+    """
+
+    def __init__(self, source: JobClaimer, workers: int, lease: float, draining: Flag) -> None:
         transport = source._transport
         self._transport, self._path, self._lease, self._draining = transport, source._path, lease, draining
         self._source = source
+        self._near_depth = min(math.ceil(workers / MAX_BATCH), _PIPELINE_DEPTH)  # batches in flight to a near server
         self._query = {**source._take_query, **parameters(lease=lease)}
         self.backlog = 0  # the number of ready jobs that a server has reported last
         self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # least recently used first
@@ -72,11 +76,12 @@ class JobBatcher:
 
     async def take(self) -> tuple[Any, Stopwatch] | None:
         """Return a grant and the greatest age of its lease, or None if the next batch has no job for this worker."""
-        waiter = _Waiter(Flag())
+        waiter = _Waiter(self._transport.runtime.latch())
         self._waiters.append(waiter)
         if len(self._waiters) >= self._wanted:
             self._wake.set()
-        await self._transport.runtime.wait_flag(waiter.served, math.inf)
+        while not await waiter.served.wait():
+            pass
         if waiter.loss:
             self._source._report_loss(waiter.loss)
         return waiter.claimed
@@ -88,7 +93,8 @@ class JobBatcher:
             await complete_job(job, value)
             return
         await job._claim.stop_renewing()
-        self._finished.append((job, json.loads(result)))  # The program may still change the original.
+        # The program may still change the original.
+        self._finished.append((job, None if result == b"null" else json.loads(result)))
         if self._wanted == 1 and not self.backlog:  # The worker will not join the next batch.
             self._wake.set()
 
@@ -113,19 +119,23 @@ class JobBatcher:
                 # During a backlog, a completion does not wake the sender.
                 await runtime.wait_flag(self._wake, 0.1 if self.backlog else math.inf)
                 continue
-            sender = next((s for s in self._senders if not s.busy), None)
-            if sender is None:
+            is_distant, idle = link.was_always_distant(), [s for s in self._senders if not s.busy]
+            if len(self._senders) - len(idle) >= (_PIPELINE_DEPTH if is_distant else self._near_depth):
                 await runtime.wait_flag(self._wake, math.inf)
                 continue
+            sender = idle[0]
             await sender.wait_idle()
             waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
             finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]
-            if link.was_always_distant():  # A worker that has missed this batch must not wait for its response.
+            if (
+                is_distant or self._near_depth > 1
+            ):  # A worker that has missed this batch must not wait for its response.
                 sender.busy = True
                 sender.join = runtime.spawn(self._send_concurrently(sender, waiters, finished), "mosaik batch")
                 self._senders.remove(sender)
                 self._senders.append(sender)
-                await runtime.wait_flag(self._draining, link.round_trip() / _PIPELINE_DEPTH)
+                if is_distant:
+                    await runtime.wait_flag(self._draining, link.round_trip() / _PIPELINE_DEPTH)
                 continue
             try:
                 remaining = await self._send(sender, waiters, finished)
@@ -217,13 +227,15 @@ class JobBatcher:
 
 
 def _completion(job: AsyncJob, value: object) -> dict[str, object]:
-    return {"id": job._claim.grant["id"], **({"result": value} if value is not None and job.keeps_result else {})}
+    return {"id": job._claim.grant["id"]} if value is None else {"id": job._claim.grant["id"], "result": value}
 
 
 def _batched_result(job: AsyncJob, value: object) -> bytes | None:
     """Return the result as JSON, or None if it needs a separate request."""
+    if value is None or not job.keeps_result:
+        return b"null"
     try:
-        result = job._claim.transport.encoder.value(value) if value is not None and job.keeps_result else b"null"
+        result = job._claim.transport.encoder.value(value)
     except Exception:
         return None
     fits = len(result) <= _MAX_BATCHED_RESULT and result.count(b"[") + result.count(b"{") <= _MAX_BATCHED_CONTAINERS

@@ -88,9 +88,10 @@ class JobPool:
                 program = ChildProgram(source, self._handler, options.on_child_start, options.on_child_exit)
                 self._children = ProcessRunner(program, options.max_jobs_per_child, self._shutdown.is_over)
                 cleanup.push_async_callback(self._children.close)
-            self._batcher = JobBatcher(source, options.lease, self._pool.draining)
+            workers = options.processes or options.workers
+            self._batcher = JobBatcher(source, workers, options.lease, self._pool.draining)
             cleanup.push_async_callback(self._batcher.close)
-            await self._pool.run(options.processes or options.workers, options.grace_period, stop)
+            await self._pool.run(workers, options.grace_period, stop)
 
     async def _take(self, draining: Flag) -> AsyncJob | None:
         if self._batcher.backlog:

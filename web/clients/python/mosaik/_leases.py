@@ -34,7 +34,7 @@ class Claim:
         self.stopped = Flag()
         self.interrupted = False  # the holder was canceled or has timed out, so end must not delay it for long
         self.owner = process_id()  # the process that renews the lease
-        self._query = {} if fixed else parameters(lease=self.duration)
+        self._fixed = fixed
         self._join: Callable[[], Awaitable[None]] | None = None
         self._count_from(age)
 
@@ -112,9 +112,12 @@ class Claim:
 
     def start_renewing(self) -> None:
         self.owner = process_id()
-        # Most leases end before their first renewal, and then need no task.
-        delay = min(self._until_renewal(), POLL_INTERVAL)
-        self._join = self.transport.runtime.spawn_within(delay, self._renew_loop, "mosaik lease")
+        runtime, delay = self.transport.runtime, self._until_renewal()
+        due = time.monotonic() + delay
+        if delay > POLL_INTERVAL:  # Most leases end before then, and need no task or thread.
+            self._join = runtime.spawn_soon(lambda: self._renew_loop(due), "mosaik lease")
+        else:
+            self._join = runtime.spawn(self._renew_loop(due), "mosaik lease")
 
     async def stop_renewing(self) -> None:
         self.stopped.set()
@@ -136,7 +139,7 @@ class Claim:
         request = Request(
             "POST",
             self.path + "/extend",
-            self._query,
+            {} if self._fixed else parameters(lease=self.duration),
             delivery=Delivery.REPEATABLE,
             timeout=timeout,
             optional=parameters(wait=wait),
@@ -147,8 +150,9 @@ class Claim:
         await self.transport.send(request)
         self._count_from(age)
 
-    async def _renew_loop(self) -> None:
-        delay, warned = self._until_renewal(), False
+    async def _renew_loop(self, due: float) -> None:
+        """due is the time.monotonic time of the first renewal."""
+        delay, warned = due - time.monotonic(), False
         wait = self.grant.get("extend_wait_ms", 0) / 1000
         while not await self.transport.runtime.wait_flag(self.stopped, delay):
             try:

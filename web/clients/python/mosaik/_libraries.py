@@ -16,6 +16,7 @@ from ._errors import logger
 from ._runtime import Runtime, process_id
 
 _inherited_connections: list[object] = []  # never freed, because a destructor could end the parent's session
+_UNCHANGED = contextlib.nullcontext()
 
 
 def _django_db() -> Any:
@@ -33,15 +34,19 @@ def close_old_connections() -> None:
             logger.exception("cannot close Django's database connections")
 
 
-@contextlib.contextmanager
-def usable_connections(runtime: Runtime) -> Iterator[None]:
+def usable_connections(runtime: Runtime) -> contextlib.AbstractContextManager[None]:
     """Call close_old_connections before and after a blocking handler."""
-    db, owner = None if runtime.suspends else _django_db(), process_id()
+    db = None if runtime.suspends else _django_db()
     # A cursor runs in its caller's thread, whose open transaction Django would abort, as in a TestCase.
     # An unused alias is skipped, because its driver may be missing.
     if not db or any(getattr(w, "in_atomic_block", False) for w in db.connections.all(initialized_only=True)):
-        yield
-        return
+        return _UNCHANGED
+    return _closing_old_connections()
+
+
+@contextlib.contextmanager
+def _closing_old_connections() -> Iterator[None]:
+    owner = process_id()
     close_old_connections()
     try:
         yield

@@ -12,7 +12,7 @@ import time
 
 from ._errors import Error
 from ._http import close_unused_pools
-from ._runtime import Flag, Runtime, process_id
+from ._runtime import Flag, Runtime, process_id, running_loop
 
 _MAX_HEDGES = 64  # beyond the free attempts of each request
 _MAX_QUEUED = 1 << 17  # calls that wait for any limit
@@ -112,7 +112,7 @@ class Limits:
             for permit in permits:
                 permit.granted = True
             return True
-        loop = _running_loop() if runtime.suspends else None
+        loop = running_loop() if runtime.suspends else None
         with self._lock:
             for permit in permits:
                 permit.loop = loop
@@ -168,11 +168,7 @@ def shared_limits(urls: tuple[str, ...]) -> Limits:
 
 def blocks_event_loop(runtime: Runtime) -> bool:
     """Report whether a call blocks an event loop. It must not be queued, because the loop may hold all permits."""
-    return not runtime.suspends and _running_loop() is not None
-
-
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    return asyncio.events._get_running_loop()  # It is exported, and unlike get_running_loop, it raises no exception.
+    return not runtime.suspends and running_loop() is not None
 
 
 def _wake(permits: list[Permit]) -> None:

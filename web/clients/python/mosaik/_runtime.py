@@ -7,6 +7,7 @@ an event loop.
 
 import abc
 import asyncio
+import collections
 import contextlib
 import contextvars
 import math
@@ -73,12 +74,16 @@ class Flag(threading.Event):
     """An event that is also set at its deadline, and whenever one of its parents is set.
 
     The deadline needs no thread or timer, so it also holds while the code that would postpone it is blocked.
+
+    Each job has several flags, for which a thread rarely waits. So a flag replaces all methods of threading.Event, and
+    only a waiter creates a lock.
     """
 
+    _flag = False
+    deadline = math.inf  # on the time.monotonic clock
+    _wall_deadline = math.inf
+
     def __init__(self, *parents: Flag) -> None:
-        super().__init__()
-        self.deadline = math.inf  # on the time.monotonic clock
-        self._wall_deadline = math.inf
         self.listeners: set[Callable[[], object]] = set()
         self._parents = parents
         for parent in parents:
@@ -96,28 +101,51 @@ class Flag(threading.Event):
 
     def next_check(self) -> float:
         """Return the time.monotonic time at which a waiter must call is_set again."""
-        wall_check = time.monotonic() + _WALL_CLOCK_INTERVAL if self._wall_deadline < math.inf else math.inf
-        return min([self.deadline, wall_check, *(parent.next_check() for parent in self._parents)])
+        at = self.deadline
+        if self._wall_deadline < math.inf:
+            at = min(at, time.monotonic() + _WALL_CLOCK_INTERVAL)
+        for parent in self._parents:
+            at = min(at, parent.next_check())
+        return at
 
     def set(self) -> None:
-        super().set()
-        for listener in list(self.listeners):
-            listener()
+        self._flag = True
+        if self.listeners:
+            for listener in list(self.listeners):
+                listener()
+
+    def clear(self) -> None:
+        self._flag = False
 
     def is_set(self) -> bool:
-        expired = time.monotonic() >= self.deadline or time.time() >= self._wall_deadline
-        if not super().is_set() and (expired or any(p.is_set() for p in self._parents)):
+        if self._flag:
+            return True
+        if self.deadline < math.inf and (time.monotonic() >= self.deadline or time.time() >= self._wall_deadline):
             self.set()
-        return super().is_set()
+        for parent in self._parents:
+            if parent.is_set() and not self._flag:
+                self.set()
+        return self._flag
 
     def wait(self, timeout: float | None = None) -> bool:
         until = math.inf if timeout is None else time.monotonic() + timeout
-        while not self.is_set():
-            now = time.monotonic()
-            if now >= until:
-                return False
-            super().wait(min(min(until, self.next_check()) - now, threading.TIMEOUT_MAX))
-        return True
+        asleep = threading.Lock()
+        asleep.acquire()
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # The flag was set twice.
+                asleep.release()
+
+        self.listeners.add(wake)
+        try:
+            while not self.is_set():
+                now = time.monotonic()
+                if now >= until:
+                    return False
+                asleep.acquire(timeout=min(max(min(until, self.next_check()) - now, 0), threading.TIMEOUT_MAX))
+            return True
+        finally:
+            self.listeners.discard(wake)
 
 
 class AsyncFlag:
@@ -155,7 +183,10 @@ class _BlockingLatch:
         self._lock.release()
 
     async def wait(self) -> bool:
-        return self._lock.acquire(timeout=1)
+        try:
+            return self._lock.acquire(timeout=1)
+        finally:
+            stop_if_copied()
 
 
 class _AsyncLatch:
@@ -213,17 +244,42 @@ class Runtime(abc.ABC):
     async def let_others_run(self) -> None:
         """Let the tasks or the threads that are ready run first."""
 
-    def spawn_within(
-        self, delay: float, work: Callable[[], Coroutine[Any, Any, None]], name: str
-    ) -> Callable[[], Awaitable[None]]:
-        """Like spawn, but work may start as late as delay. It does not start once the returned function was called."""
-        return self.spawn(work(), name)
+    @abc.abstractmethod
+    def spawn_soon(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> Callable[[], Awaitable[None]]:
+        """Like spawn, but start work within POLL_INTERVAL, unless the returned function was called by then."""
 
     async def sleep(self, seconds: float) -> None:
         await self.wait_flag(Flag(), seconds)
 
 
+class _DeferredThread:
+    """Work that needs no thread if it is joined before it starts."""
+
+    def __init__(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+        self.name, self._joined = name, False
+        self._work, self._owner, self._running = work, process_id(), threading.Lock()
+
+    def is_wanted(self) -> bool:
+        return not self._joined and self._owner == process_id()
+
+    async def run(self) -> None:
+        with self._running:
+            if not self._joined:
+                await self._work()
+
+    async def join(self) -> None:
+        self._joined = True
+        if self._owner == process_id():  # A forked child has only the thread that forked.
+            with self._running:
+                pass
+        stop_if_copied()
+
+
 class BlockingRuntime(Runtime):
+    def __init__(self) -> None:
+        self._deferred: collections.deque[_DeferredThread] = collections.deque()
+        self._starter: object = None  # the process in which a thread is about to start the deferred ones
+
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         try:
             return select_sockets(wanted, timeout)
@@ -245,6 +301,25 @@ class BlockingRuntime(Runtime):
             stop_if_copied()
 
         return join
+
+    def spawn_soon(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> Callable[[], Awaitable[None]]:
+        self._deferred.append(deferred := _DeferredThread(work, name))
+        if self._starter != process_id():
+            _start_thread(self._start_deferred, name)
+        return deferred.join
+
+    async def _start_deferred(self) -> None:
+        """Start the threads that are still wanted after POLL_INTERVAL. Concurrent calls are harmless."""
+        self._starter = process_id()
+        try:
+            time.sleep(POLL_INTERVAL)  # noqa: ASYNC251
+            stop_if_copied()
+        finally:
+            self._starter = None
+        with contextlib.suppress(IndexError):
+            while True:
+                if (deferred := self._deferred.popleft()).is_wanted():
+                    _start_thread(deferred.run, deferred.name)
 
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         with killed_by_fork():
@@ -395,24 +470,35 @@ class AsyncioRuntime(Runtime):
                 (loop.remove_reader if wanted[fd] == selectors.EVENT_READ else loop.remove_writer)(fd)
         return select_sockets(wanted, 0)  # Sockets can become ready while other tasks delay this one.
 
-    async def wait_flag(self, flag: Flag, timeout: float) -> bool:
-        loop, woken, until = asyncio.get_running_loop(), asyncio.Event(), time.monotonic() + timeout
+    async def wait_flag(self, flag: Flag, timeout: float, task: asyncio.Future[Any] | None = None) -> bool:
+        """The end of task also ends the wait."""
+        loop, until = asyncio.get_running_loop(), time.monotonic() + timeout
+        woken: asyncio.Future[None] = loop.create_future()
+
+        def resume(_: object = None) -> None:
+            _resolve(woken, None)
 
         def wake() -> None:
-            loop.call_soon_threadsafe(woken.set)
+            # Another thread or a signal handler must interrupt the loop's wait, which takes two system calls.
+            if running_loop() is loop and asyncio.current_task():
+                resume()
+            else:
+                loop.call_soon_threadsafe(resume)
 
+        if task:
+            task.add_done_callback(resume)
         flag.listeners.add(wake)
         try:
             while not flag.is_set():
                 now = time.monotonic()
-                if now >= until:
+                if now >= until or (task and task.done()):
                     return False
-                woken.clear()
-                timer = loop.call_later(min(until, flag.next_check(), now + 3600) - now, woken.set)
+                timer = loop.call_later(min(until, flag.next_check(), now + 3600) - now, resume)
                 try:
-                    await woken.wait()
+                    await woken
                 finally:
                     timer.cancel()
+                woken = loop.create_future()
             return True
         finally:
             flag.listeners.discard(wake)
@@ -425,11 +511,9 @@ class AsyncioRuntime(Runtime):
 
         return join
 
-    def spawn_within(
-        self, delay: float, work: Callable[[], Coroutine[Any, Any, None]], name: str
-    ) -> Callable[[], Awaitable[None]]:
+    def spawn_soon(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> Callable[[], Awaitable[None]]:
         started: list[Callable[[], Awaitable[None]]] = []
-        timer = asyncio.get_running_loop().call_later(delay, lambda: started.append(self.spawn(work(), name)))
+        timer = asyncio.get_running_loop().call_later(POLL_INTERVAL, lambda: started.append(self.spawn(work(), name)))
 
         async def join() -> None:
             timer.cancel()
@@ -440,20 +524,28 @@ class AsyncioRuntime(Runtime):
 
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         awaitable = handler()
-        if not isinstance(awaitable, Awaitable):
+        if isinstance(awaitable, types.CoroutineType) and not canceled.is_set():
+            task = _start_at_once(awaitable)
+        elif isinstance(awaitable, Awaitable):
+            task = asyncio.ensure_future(awaitable)
+        else:
             return _finished_result(awaitable)
-        task, woken = asyncio.ensure_future(awaitable), Flag(canceled)
-        task.add_done_callback(lambda _: woken.set())
-        try:
-            await self.wait_flag(woken, math.inf)
-        finally:
-            woken.detach()
-            task.cancel()
-            await asyncio.wait([task])
+        if not task.done():
+            try:
+                await self.wait_flag(canceled, math.inf, task)
+            finally:
+                if task.cancel():
+                    await asyncio.wait([task])
         try:
             return _finished_result(task.result())
         except asyncio.CancelledError as e:
             raise HandlerCanceledError("the handler was canceled") from e
+
+
+def _start_at_once[T](work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    """Run a task up to its first wait, which saves a turn of the event loop, unless the program has a task factory."""
+    loop = asyncio.get_running_loop()
+    return loop.create_task(work) if loop.get_task_factory() else asyncio.Task(work, loop=loop, eager_start=True)
 
 
 def _finished_result(result: object) -> object:
@@ -468,6 +560,10 @@ class HandlerCanceledError(Exception):
 
 
 BLOCKING, ASYNCIO = BlockingRuntime(), AsyncioRuntime()
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    return asyncio.events._get_running_loop()  # It is exported, and unlike get_running_loop, it raises no exception.
 
 
 def run_blocking[T](work: Awaitable[T]) -> T:
