@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest import mock
 
 import mosaik
 from support import equal
@@ -33,8 +34,12 @@ async def requests() -> None:
     equal(sorted(await asyncio.gather(*(counts.add("n") for _ in range(20)))), list(range(1, 21)))
     equal([(await anext(events)).new for _ in range(20)], list(range(1, 21)))
     await cancel(asyncio.ensure_future(anext(events)))
-    await asyncio.gather(*(counts.update("n", lambda n: n + 1) for _ in range(4)))
-    equal([item async for item in counts.items()], [("n", 24)])
+    increment = mock.Mock(side_effect=lambda n: n + 1)
+    with mock.patch("mosaik._MAX_TURN_WAIT", 600):
+        await asyncio.gather(*(counts.update("n", increment) for _ in range(30)))
+    # An update has a first attempt and a last one. Only the success of a first attempt can cause a further conflict.
+    assert increment.call_count <= 3 * 30, increment.call_count
+    equal([item async for item in counts.items()], [("n", 50)])
     equal(threading.active_count(), 1)
 
 

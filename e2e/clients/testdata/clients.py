@@ -3,6 +3,7 @@
 import os
 import threading
 import urllib.request
+from unittest import mock
 
 import mosaik
 from support import equal, fails
@@ -43,6 +44,17 @@ for thread in threads:
 for thread in threads:
     thread.join()
 equal(numbers.get(2, strong=True), 8)
+
+
+# An update that has its turn after a conflict does not block the others for as long as its function runs.
+def interfere(n: int) -> int:
+    if n < 10:
+        numbers.update(2, lambda n: n + 1)
+    return 2 * n
+
+
+with mock.patch("mosaik._MAX_TURN_WAIT", 0.01):
+    equal(numbers.update(2, interfere), 20)
 
 prices = net.cell("price")
 prices.put({"Symbol": "ETH", "Cents": 183400})
@@ -117,4 +129,14 @@ for event in numbers.follow():
             break
 equal(seen, list(range(seen[0], 21)))
 equal(numbers.add(3), 21)  # No write was in flight when the server stopped.
+
+# Locks that are released before their first renewal do not each start a thread.
+with (
+    mock.patch("mosaik.POLL_INTERVAL", 600),
+    mock.patch("mosaik._start_thread", wraps=vars(mosaik)["_start_thread"]) as start,
+):
+    for _ in range(20):
+        with net.lock("nightly", lease=3600):
+            pass
+assert start.call_count < 20, start.call_count
 print("ok", flush=True)

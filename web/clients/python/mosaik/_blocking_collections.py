@@ -91,7 +91,8 @@ class Map(Collection[AsyncMap]):
     def update(self, key: Any, change: Callable[[Any], Any]) -> Any:
         """Atomically replace a value with change(value), and return the new value.
 
-        change receives None if the key has no value. It is called again if another write interferes.
+        change receives None if the key has no value. It is called again if another write interferes. After such a
+        conflict, the updates of the key in this process take turns, and each waits up to 1 s for its turn.
         """
         return run_blocking(self._core.update(key, change))
 

@@ -11,10 +11,12 @@ from ._attempts import Delivery, Request
 from ._encoding import consistency, duration_string, encoded, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, subscribe
+from ._limits import Permit, blocks_event_loop
 from ._locks import AsyncEntryLease
 from ._transport import Transport
 
 _CONSUMER_WAIT = 10.0  # seconds that one attempt of a send waits for a consumer that starts late
+_MAX_TURN_WAIT = 1.0  # seconds after which an update tries out of turn, because another one's function may be blocked
 _URL_TOO_LONG = (414, 431)  # the statuses of nginx and of Go
 
 
@@ -149,32 +151,46 @@ class AsyncMap(AsyncCollection):
         ).value
 
     async def update(self, key: Any, change: Callable[[Any], Any]) -> Any:
-        while True:
-            try:
-                current = await self._transport.send(
-                    Request("GET", self._path, parameters(key=self._transport.encoder.key(key), strong=True))
-                )
-                # A proxy that compresses the response marks the ETag as weak.
-                old, condition = (
-                    current.value,
-                    {"If-Match": current.exchange.headers.get("etag", "").removeprefix("W/")},
-                )
-            except Error as e:
-                if not is_missing(e):
-                    raise
-                old, condition = None, {"If-None-Match": "*"}
-            if condition == {"If-Match": ""}:
-                raise Error("failed_precondition", "the response has no ETag: the proxy must pass this header on")
-            try:
-                new = change(old)
-            except Exception:  # The cause may be the step's own write in an earlier attempt.
-                first = await self._swap(key, None, {"If-Match": '"none"'}) if self._transport.is_step else None
-                if first:
-                    return first.value
+        limits, runtime = self._transport.cluster.limits(), self._transport.runtime
+        turn = Permit(f"updates of {self._path} {self._transport.encoder.key(key)}", 1)
+        # After a conflict, the updates of this process take turns, because only one of them could succeed.
+        is_contended = limits.count(turn.name) > 0
+        try:
+            while True:
+                if is_contended and not (turn.granted or blocks_event_loop(runtime)):
+                    if not turn.wakeup:
+                        limits.request(runtime, turn)
+                    await limits.wait(runtime, turn, time.monotonic() + _MAX_TURN_WAIT, None)
+                applied, value = await self._try_update(key, change)
+                if applied:
+                    return value
+                is_contended = True
+        finally:
+            limits.release(turn)
+
+    async def _try_update(self, key: Any, change: Callable[[Any], Any]) -> tuple[bool, Any]:
+        """Return whether the update was applied, and its result."""
+        try:
+            current = await self._transport.send(
+                Request("GET", self._path, parameters(key=self._transport.encoder.key(key), strong=True))
+            )
+            # A proxy that compresses the response marks the ETag as weak.
+            old, condition = current.value, {"If-Match": current.exchange.headers.get("etag", "").removeprefix("W/")}
+        except Error as e:
+            if not is_missing(e):
                 raise
-            written = await self._swap(key, new, condition)
-            if written:
-                return written.value if self._transport.is_step else new
+            old, condition = None, {"If-None-Match": "*"}
+        if condition == {"If-Match": ""}:
+            raise Error("failed_precondition", "the response has no ETag: the proxy must pass this header on")
+        try:
+            new = change(old)
+        except Exception:  # The cause may be the step's own write in an earlier attempt.
+            first = await self._swap(key, None, {"If-Match": '"none"'}) if self._transport.is_step else None
+            if first:
+                return True, first.value
+            raise
+        written = await self._swap(key, new, condition)
+        return bool(written), written.value if written and self._transport.is_step else new
 
     async def _swap(self, key: Any, value: Any, condition: dict[str, str]) -> Outcome | None:
         """Send the write of an update. Return None if its condition fails."""
