@@ -83,9 +83,12 @@ func (n *runningNodes) get(since time.Time) ([]local.Entry, error) {
 	return list.entries, list.err
 }
 
+// UsesRegistry implements [agent.Agent].
+func (na nodeAgent) UsesRegistry() bool { return na.registry != nil && len(na.registry.regs) > 0 }
+
 // LocalMembers implements [agent.Agent].
 func (na nodeAgent) LocalMembers(group id.ID, since time.Time) ([]agent.LocalNode, error) {
-	if na.registry == nil || len(na.registry.regs) == 0 {
+	if !na.UsesRegistry() {
 		return nil, nil
 	}
 	entries, err := na.registry.running.get(since)

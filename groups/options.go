@@ -41,6 +41,10 @@ type Consensus struct {
 	// BootstrapDelay is how long a member searches for an existing group before it bootstraps the group itself. The
 	// member also waits for the first round of discovery, which runs concurrently and takes at most 45 s. The default
 	// is 3 s, and the minimum is 100 ms.
+	//
+	// Up to the default, the delay ends early once exactly the number of [ExpectMembers] is connected, and no other
+	// node has the group. For a single member, that holds only on a node that stays on one host and
+	// uses the same-host registry.
 	BootstrapDelay time.Duration
 
 	// RemoveAfter is how long a voter must be unreachable before the leader removes it, provided that a quorum is
@@ -64,11 +68,13 @@ type Consensus struct {
 	Patience time.Duration
 }
 
+const defaultBootstrapDelay = 3 * time.Second
+
 // withDefaults returns c with its zero fields set to their defaults.
 func (c Consensus) withDefaults() Consensus {
 	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, 2*time.Second)
-	c.BootstrapDelay = cmp.Or(c.BootstrapDelay, 3*time.Second)
+	c.BootstrapDelay = cmp.Or(c.BootstrapDelay, defaultBootstrapDelay)
 	c.RemoveAfter = cmp.Or(c.RemoveAfter, 10*time.Second)
 	c.RemoveDurableAfter = cmp.Or(c.RemoveDurableAfter, max(5*time.Minute, c.RemoveAfter))
 	c.Patience = cmp.Or(c.Patience, 10*time.Second)

@@ -20,7 +20,7 @@ const successorWait = 3 * time.Second
 // joiner brings an unjoined member into a history. If a bonded peer has a history, the member asks to join it.
 // Otherwise, after a delay for discovering peers, the unjoined member with the lowest rank bootstraps a history; see
 // bootstrap.go and claim.go. Each further rank waits half a second longer, so that it takes over if that member crashes.
-// obstacles.go has the reasons not to bootstrap a history.
+// obstacles.go has the reasons not to bootstrap a history, and skipdelay.go the case that needs no delay.
 //
 // Example: d joins the history of a, b and c, and b is the leader (testdata/example_joining.txt).
 //
@@ -151,14 +151,8 @@ func (j *joiner) next() joinStep {
 		}
 	}
 	j.tickObstacles()
-	switch {
-	case j.cfg.Preference == Observer: // the proposer becomes a voter
-		return stepWait
-	case silent || j.bootstrapBlocked(): // the group may already exist
-		return stepWait
-	case voters < genesis.Quorum(j.r.bootstrapper.expected()): // the ballot could not succeed
-		return stepWait
-	case !j.mayPropose(j.cfg.Self): // after a restore, the history must start from the chosen backup
+	lacksQuorum := voters < genesis.Quorum(j.r.bootstrapper.expected())
+	if silent || lacksQuorum || !j.mayBootstrap() {
 		return stepWait
 	}
 	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)
@@ -176,6 +170,12 @@ func (j *joiner) next() joinStep {
 		return stepWait
 	}
 	return stepBootstrap
+}
+
+// mayBootstrap reports whether this member may propose a history, given enough time and votes. The proposer becomes a voter,
+// and after a restore the history must start from the chosen backup.
+func (j *joiner) mayBootstrap() bool {
+	return j.cfg.Preference != Observer && !j.bootstrapBlocked() && j.mayPropose(j.cfg.Self)
 }
 
 // inObsoleteHistory reports whether a peer is still in a history that has merged into another, or that this member's backup replaces.

@@ -76,6 +76,7 @@ func (e *fakeEngine) ProcessExited(_ time.Duration, nonce uint64) {
 	e.exited = append(e.exited, nonce)
 }
 func (e *fakeEngine) SetListedPeers(time.Duration, []id.PeerID)   { defer e.enter()() }
+func (e *fakeEngine) SkipDelay(time.Duration)                     { defer e.enter()() }
 func (e *fakeEngine) SetObstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
 func (e *fakeEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {
 	defer e.enter()()

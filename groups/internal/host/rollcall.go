@@ -25,6 +25,8 @@ const (
 	// rollCallTTL is how long a response counts. A peer with a number of members or another list may bootstrap the group
 	// without asking this node, so a bootstrap that is due much later must not rely on an old response.
 	rollCallTTL = 3 * time.Second
+	// rollCallRetention is how long the response of a peer is kept after no member asks it any more. It exceeds the timeout of a request.
+	rollCallRetention = time.Minute
 )
 
 // rollCall holds the latest responses of the listed peers. All groups of a node share it.
@@ -66,6 +68,7 @@ func (s *Service) askListed(p agent.ListedPeer, since time.Duration) (r rollCall
 			slices.SortFunc(groups, id.ID.Compare)
 			c.mu.Lock()
 			defer c.mu.Unlock()
+			maps.DeleteFunc(c.latest, func(_ string, r rollCallResponse) bool { return now-r.ended > rollCallRetention })
 			c.latest[p.Name] = rollCallResponse{peer: p.ID, asked: now, ended: s.now(), failed: err != nil, groups: groups}
 			delete(c.inFlight, p.Name)
 		})

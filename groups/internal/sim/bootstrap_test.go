@@ -16,7 +16,7 @@ import (
 func runBootstrap(t *testing.T, seed uint64, injected core.InjectedBugs) (crashes int, err error) {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 20 * time.Millisecond})
-	w.Bugs.Core = injected
+	w.Bugs.Core, w.SkipsDelay = injected, seed%2 == 0
 	if *trace {
 		w.EnableTrace()
 		defer func() { t.Log("\n" + strings.Join(w.Trace(), "\n")) }()

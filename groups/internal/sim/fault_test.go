@@ -39,7 +39,7 @@ func runSeed(t *testing.T, seed uint64, bugs Bugs, keep bool, check time.Duratio
 	// The raft library draws its election timeouts from crypto/rand, so that must be seeded too.
 	cryptotest.SetGlobalRandom(t, seed)
 	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, CheckTimeout: check, World: New(seed, Network{})}
-	s.World.OneHost = seed%5 == 0
+	s.World.OneHost, s.World.SkipsDelay = seed%5 == 0, seed%7 == 0
 	if keep {
 		s.World.EnableTrace()
 	}

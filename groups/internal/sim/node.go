@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
@@ -297,6 +298,9 @@ func (n *Node) tick() {
 		n.do(func() {
 			n.deliverDeferred()
 			n.eng.Tick(n.clock())
+			if n.w.SkipsDelay && !slices.ContainsFunc(n.w.nodes, func(o *Node) bool { return o != n && o.Alive && n.bonds[o.Index] == nil }) {
+				n.eng.SkipDelay(n.clock())
+			}
 		})
 	default:
 		n.w.quiescentTicks++

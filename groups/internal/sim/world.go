@@ -66,6 +66,7 @@ type World struct {
 
 	NamesMergePolicy bool // see core.Config; histories with writes then merge by themselves
 	SpansHosts       bool // see core.Config
+	SkipsDelay       bool // a node calls Engine.SkipDelay while it has bonds to all running nodes
 	OldCopies        bool // disks may be rolled back, so a member may report core.EventOldCopy
 
 	// NoComparisons turns off the automatic comparison of states.

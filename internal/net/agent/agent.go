@@ -97,6 +97,9 @@ type Agent interface {
 	// not connected, has only loopback addresses, and has no running process in the same-host registry.
 	ExitedLocally(p id.PeerAddr) bool
 
+	// UsesRegistry reports whether the node has a usable directory of the same-host registry.
+	UsesRegistry() bool
+
 	// LocalMembers returns the other nodes in the same-host registry whose processes exist and that may be members of the
 	// group, and dials those that the catalog lacks. It does no I/O. The result is more recent than since and than the
 	// latest exit that the transport has reported. If there is no such result yet, it requests one and returns
