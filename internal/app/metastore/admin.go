@@ -136,6 +136,11 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 	if err := config.check(k); err != nil {
 		return Definition{}, err
 	}
+	if s.awaitExpectedNodes(ctx) { // Opening the map ends the search for it, and its bootstrap has its own rules.
+		if _, err := s.write(ctx); err != nil {
+			return Definition{}, err
+		}
+	}
 	d, err := s.Get(ctx, key)
 	for errors.Is(err, ErrUnavailable) && !s.required.Load() && !s.view.Load().synced && backoff.Sleep(ctx, probeInterval) {
 		d, err = s.Get(ctx, key) // The nodes of a new network may still be starting.

@@ -284,6 +284,7 @@ func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) err
 func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
 	version, from := records.Version(), records.Resume()
 	open := scanOpenKeys(records)
+	s.quorumSeen.Store(true)
 	s.publish(view{records: records, synced: true, version: version, open: open})
 	s.bootstrapping.Store(false)
 	for change := range records.Watch(ctx, from) {

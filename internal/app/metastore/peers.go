@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,9 @@ const (
 	// probeInterval is the time between two status requests to storage nodes that have no quorum.
 	probeInterval = 250 * time.Millisecond
 )
+
+// peersBackoff shortens the first intervals of that wait, because nearby peers are usually only one commit behind.
+var peersBackoff = backoff.Exponential(peersInterval/4, peersInterval)
 
 // ErrNoStorageNodes reports that the network has no node that could keep the shared state.
 var ErrNoStorageNodes = errors.New(`the network has no "mosaik node" process with --data or --in-memory`)
@@ -69,6 +73,20 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 	return nil
 }
 
+// awaitExpectedNodes reports whether all expected storage nodes appear while this node is still searching for the map, and has no
+// reason to expect that it exists.
+func (s *Store) awaitExpectedNodes(ctx context.Context) bool {
+	for s.opts.Members > 0 && s.remainingDiscovery() >= 0 && s.view.Load().absent && !s.required.Load() {
+		if len(s.storageNodes()) >= s.opts.Members {
+			return true
+		}
+		if !backoff.Sleep(ctx, peersInterval) {
+			break
+		}
+	}
+	return false
+}
+
 // watchForQuorum sets s.quorumSeen once a quorum of the expected storage nodes has responded, unless ctx is done first. A node that
 // has the map counts only once the catalog shows that. Until then, it sets s.historySeen if a storage node has collections.
 func (s *Store) watchForQuorum(ctx context.Context) {
@@ -88,7 +106,7 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 		}
 		backoff.Sleep(ctx, syncTimeout) // A node can have the tag before it reports the map in its store.
 		nodes := slices.DeleteFunc(s.statusOf(ctx, s.storageNodes()), unadvertised)
-		s.quorumSeen.Store(len(nodes) > s.opts.Members/2)
+		s.quorumSeen.CompareAndSwap(false, len(nodes) > s.opts.Members/2)
 	}
 }
 
@@ -151,7 +169,8 @@ func (s *Store) awaitPeers(ctx context.Context, version collections.Version, don
 	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, peersTimeout)
 	defer cancel()
 	storageNodes := s.storageNodes()
-	for pending := append(s.advertisers(s.group), s.net.ID()); ; {
+	pending := append(s.advertisers(s.group), s.net.ID())
+	for round := 1; ; round++ {
 		statuses := s.statusOf(ctx, pending)
 		pending = nil
 		for _, n := range statuses {
@@ -160,7 +179,7 @@ func (s *Store) awaitPeers(ctx context.Context, version collections.Version, don
 				pending = append(pending, n.ID)
 			}
 		}
-		if len(pending) == 0 || !backoff.Sleep(ctx, peersInterval) {
+		if len(pending) == 0 || !backoff.Sleep(ctx, peersBackoff.Delay(round, rand.Float64())) {
 			return
 		}
 	}
