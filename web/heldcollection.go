@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 // heldCollection is a call's reference to a cached collection, with the types that the call has read from it. The types never
@@ -73,26 +71,6 @@ func (h *heldCollection) hasStaleSchema(ctx context.Context, err error) bool {
 	}
 	s, err := h.Status(ctx)
 	return err == nil && len(s.Values) > len(h.types.Values)
-}
-
-// declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
-// declareTimeout. It updates h.types.
-func (h *heldCollection) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
-	for start := time.Now(); h.untyped(); {
-		if time.Since(start) < declareTimeout {
-			if !backoff.Sleep(ctx, typesPollInterval) {
-				return context.Cause(ctx)
-			}
-		} else if typed, err := choose(); err != nil {
-			return err
-		} else if err := h.DeclareTypes(ctx, typed); err != nil {
-			return err
-		}
-		if err := h.loadTypes(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // canonicalKey converts a key from a URL to the exact JSON that the collection uses for it in changes.

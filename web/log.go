@@ -175,7 +175,7 @@ func appendBatch(ctx context.Context, c *call) (response, error) {
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.
 func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON, error)) (response, error) {
-	if err := c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(logKind.Name, clientopt.JSON), nil
 	}); err != nil {
 		return response{}, err

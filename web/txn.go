@@ -141,7 +141,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 
 // declareJSONValues declares JSON values if the call's collection has no types.
 func declareJSONValues(ctx context.Context, c *call) error {
-	return c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+	return c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(c.route.kind.Name, clientopt.JSON), nil
 	})
 }

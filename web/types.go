@@ -12,6 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
@@ -24,7 +26,39 @@ const (
 
 // ensureTypes makes sure that the call's collection has types before a write; see inferTypes.
 func (c *call) ensureTypes(ctx context.Context) error {
-	return c.collection.declareTypes(ctx, c.inferTypes)
+	return c.declareTypes(ctx, c.inferTypes)
+}
+
+// declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
+// declareTimeout. It updates h.types.
+func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
+	h := &c.collection
+	for start := time.Now(); h.untyped(); {
+		if time.Since(start) < declareTimeout && c.seesPrograms() {
+			if !backoff.Sleep(ctx, typesPollInterval) {
+				return context.Cause(ctx)
+			}
+		} else if typed, err := choose(); err != nil {
+			return err
+		} else if err := h.DeclareTypes(ctx, typed); err != nil {
+			return err
+		}
+		if err := h.loadTypes(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// seesPrograms reports whether the network has other nodes than storage nodes, which declare no types.
+func (s *server) seesPrograms() bool {
+	catalog := s.net.Discovery().Catalog()
+	for p := range catalog.Peers() {
+		if !p.HasTag(metastore.NodeTag) {
+			return true
+		}
+	}
+	return !catalog.Local().HasTag(metastore.NodeTag)
 }
 
 // valuesHeader is the request header with which a client asks that its first write declare JSON values.
