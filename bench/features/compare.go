@@ -30,6 +30,17 @@ type comparison struct {
 	ours, theirs     op
 }
 
+func (c comparison) minRuns() int {
+	switch {
+	case c.want == bulkRecords:
+		return 1
+	case c.name == getMany: // Node.js optimizes a function only after many calls.
+		return 3000
+	default: // Election timeouts are random, so the time to the first write varies widely.
+		return 5
+	}
+}
+
 // rivals has the addresses of the other systems.
 type rivals struct{ etcd, redis string }
 
@@ -123,12 +134,8 @@ func compare(ctx context.Context) error {
 
 func printComparisons(ctx context.Context, t *target, rows []comparison) {
 	for _, row := range rows {
-		minRuns := 5 // Election timeouts are random, so the time to the first write varies widely.
-		if row.want == bulkRecords {
-			minRuns = 1
-		}
 		timeOf := func(do op) time.Duration {
-			return measure(ctx, "comparison, "+row.name, minRuns, func(ctx context.Context) (time.Duration, error) {
+			return measure(ctx, "comparison, "+row.name, row.minRuns(), func(ctx context.Context) (time.Duration, error) {
 				return (&call{Context: ctx, target: t, feature: row.name, via: row.via}).time(do, row.want)
 			})
 		}

@@ -239,6 +239,7 @@ func features(in input) []feature {
 
 		// Streams and functions have no members. Their first column is two Go nodes.
 		{name: "stream publish and receive", want: in.messages, script: script,
+			minRuns: 3, // The first run connects the stream, and must not be the median.
 			member: stream(func(c *call) (int, error) { return 1, c.producer.Send(c, many[0]) },
 				func(c *call) (int, error) { return done(c.consumer.Recv(c)) }),
 			http: stream(requests(done, "POST streams/http "+string(encode(many[0]))), func(c *call) (int, error) {

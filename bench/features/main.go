@@ -26,8 +26,11 @@
 //
 // A cell is the median of the runs that fit into -time. The first run is a warm-up, unless it takes 300 ms or more.
 // Each run returns a count, such as of the elements or the bytes that it has read, and a wrong count is a failure.
-// The drivers in Python and JavaScript time their own runs. -only matches labels such as "comparison, map get" and
-// "small, map get, Go client", and a selected cell of the sweep includes its Go member.
+// The drivers in Python and JavaScript time their own runs. With the default -time, Node.js has not yet optimized the
+// client's code in the sweep, as in a short script; pass -time 2s for its steady state.
+//
+// -only matches labels such as "comparison, map get, command", "comparison, JetStream" and "small, map get, Go client".
+// A selected cell of the sweep includes its Go member.
 package main
 
 import (

@@ -19,6 +19,8 @@ type feature struct {
 	want                                  int // the count of each op
 	member, client, http, script, command op
 
+	minRuns int // zero means one
+
 	before op // prepares each run, and is not timed
 	after  op // returns the count of the work that the collection has recorded, and is not timed
 }
@@ -72,7 +74,7 @@ func sweep(ctx context.Context, in input) error {
 				cells = append(cells, "-")
 				continue
 			}
-			took := measure(ctx, f.label(in, via), 1, func(ctx context.Context) (time.Duration, error) {
+			took := measure(ctx, f.label(in, via), max(f.minRuns, 1), func(ctx context.Context) (time.Duration, error) {
 				return f.run(call{Context: ctx, target: t, fixture: fix, feature: f.name, via: via}, in)
 			})
 			text := milliseconds(took)
