@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 )
 
 // Canonical appends the canonical form of text to dst. It accepts the same values as [Parse], and returns dst with an error
@@ -37,7 +38,9 @@ func rewrite(dst, text []byte, number func(string) (json.Number, error)) ([]byte
 	if err != nil {
 		return dst, err
 	}
-	w := rewriter{parser: parser{raw}, out: slices.Grow(dst, len(raw)), number: number}
+	w := rewriters.Get().(*rewriter)
+	defer w.release()
+	w.rest, w.out, w.number = raw, slices.Grow(dst, len(raw)), number
 	if err := w.copyValue(MaxDepth); err != nil {
 		return dst, err
 	}
@@ -51,6 +54,20 @@ type rewriter struct {
 	number  func(string) (json.Number, error)
 	members []int // where the members of the open objects start in out, innermost last
 	scratch []byte
+}
+
+// rewriters keeps the buffers for sorting members, whose allocation would dominate the time for a small object.
+var rewriters = sync.Pool{New: func() any { return new(rewriter) }}
+
+// maxPooledLen limits the capacity of the buffers in rewriters.
+const maxPooledLen = 4096
+
+// release returns w to the pool, without the caller's input and output.
+func (w *rewriter) release() {
+	if max(cap(w.members), cap(w.scratch)) <= maxPooledLen {
+		*w = rewriter{members: w.members[:0], scratch: w.scratch}
+		rewriters.Put(w)
+	}
 }
 
 func (w *rewriter) copyValue(depth int) error {
@@ -122,22 +139,23 @@ func (w *rewriter) copyObject(depth int) error {
 
 // sortMembers sorts the members at the end of the output by name. It fails if two have the same name.
 func (w *rewriter) sortMembers(members []int) error {
-	if len(members) < 2 {
-		return nil
-	}
 	compare := func(a, b int) int { return compareNames(w.out[a+1:], w.out[b+1:]) }
-	start, sorted := members[0], slices.IsSortedFunc(members, compare)
-	if !sorted {
-		slices.SortFunc(members, compare)
-	}
-	for i := 1; i < len(members); i++ {
-		if compare(members[i-1], members[i]) == 0 {
-			name := parser{w.out[members[i]:]}
-			return duplicateError(name.next().Text())
+	firstMisplaced := func() int { // returns zero if each name is greater than the previous name
+		for i := 1; i < len(members); i++ {
+			if compare(members[i-1], members[i]) >= 0 {
+				return i
+			}
 		}
+		return 0
 	}
-	if sorted {
+	if firstMisplaced() == 0 {
 		return nil
+	}
+	start := members[0]
+	slices.SortFunc(members, compare)
+	if i := firstMisplaced(); i > 0 {
+		name := parser{w.out[members[i]:]}
+		return duplicateError(name.next().Text())
 	}
 	w.scratch = slices.Grow(w.scratch[:0], len(w.out)-start+1)
 	for _, at := range members {

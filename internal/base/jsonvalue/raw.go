@@ -88,8 +88,23 @@ func (r Raw) Elements() iter.Seq2[int, Raw] {
 // r is not an object.
 func (r Raw) Members() iter.Seq2[string, Raw] {
 	return func(yield func(string, Raw) bool) {
+		for name, value := range r.MembersInPlace() {
+			if !yield(string(name), value) {
+				return
+			}
+		}
+	}
+}
+
+// MembersInPlace is like [Raw.Members], but a name without escapes shares the memory of r.
+func (r Raw) MembersInPlace() iter.Seq2[[]byte, Raw] {
+	return func(yield func([]byte, Raw) bool) {
 		for p := (parser{r[1:]}); r.IsObject() && !p.atEnd(); {
-			name := p.next().Text()
+			quoted := p.next()
+			name := []byte(quoted[1 : len(quoted)-1])
+			if bytes.IndexByte(name, '\\') >= 0 {
+				name = []byte(quoted.Text())
+			}
 			if !yield(name, p.next()) {
 				return
 			}
