@@ -61,6 +61,46 @@ type exportElement struct {
 	Until *time.Time `json:"until,omitempty"`
 }
 
+// parse replaces e with the element in a line, whose memory it may share.
+func (e *exportElement) parse(line []byte) error {
+	if e.parsePlain(line) {
+		return nil
+	}
+	*e = exportElement{}
+	dec := json.NewDecoder(bytes.NewReader(line))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(e); err != nil {
+		return err
+	}
+	if dec.InputOffset() != int64(len(line)) {
+		return errors.New("unexpected data after the element; put each element on a separate line")
+	}
+	return nil
+}
+
+// parsePlain reports whether line is an object with no other members than a priority, a key and a value, and stores them in
+// e. It is several times as fast as a json.Decoder.
+func (e *exportElement) parsePlain(line []byte) bool {
+	object, err := jsonvalue.Check(line)
+	if err != nil || !object.IsObject() {
+		return false
+	}
+	*e = exportElement{}
+	for name, member := range object.MembersInPlace() {
+		switch string(name) {
+		case "priority":
+			e.Priority = json.RawMessage(member)
+		case "key":
+			e.Key = json.RawMessage(member)
+		case "value":
+			e.Value = json.RawMessage(member)
+		default:
+			return false
+		}
+	}
+	return true
+}
+
 // WriteExport writes the rows of a snapshot. jobOf returns the job of a key of a queue.
 func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Schema, rows iter.Seq[replica.Change], jobOf func(string) replica.Job) error {
 	out := bufio.NewWriter(w)
@@ -149,6 +189,8 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{c.Types.OptionalType()}})
 	lines, maxLine := bufio.NewReader(input.Reader(r)), maxExportLine(own.Row.Key, own.Row.Value)
 	hasHeader, hasTrailer, elements := false, false, 0
+	var h exportHeader
+	var e exportElement
 	for n := 1; ; n++ {
 		line, err := input.ReadLine(lines, maxLine)
 		if err == io.EOF {
@@ -157,8 +199,6 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			return fmt.Errorf("line %d: %w", n, err)
 		}
 		line = bytes.TrimSpace(line)
-		var h exportHeader
-		var t exportTrailer
 		switch {
 		case len(line) == 0:
 			continue
@@ -180,21 +220,17 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 			conv.bare = !h.Prefixed && h.hasPrefixes(own.Row.Priority)
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue
-		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
+		}
+		if err := e.parse(line); err != nil {
+			var t exportTrailer
+			hasTrailer = hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil
+			if !hasTrailer {
+				return fmt.Errorf("line %d: %w", n, err)
+			}
 			if *t.Elements != elements {
 				return fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
 			}
-			hasTrailer = true
 			continue
-		}
-		var e exportElement
-		dec := json.NewDecoder(bytes.NewReader(line))
-		dec.DisallowUnknownFields()
-		if err := dec.Decode(&e); err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
-		}
-		if dec.InputOffset() != int64(len(line)) {
-			return fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
 		}
 		elements++
 		e.Value = conv.withoutPrefixes(e.Value)
@@ -260,6 +296,10 @@ type jsonConverter struct {
 	otherTypes []string
 	// toBare has an entry for each of those types if the values become JSON values whose Base64 has no prefix.
 	toBare []prefixRemover
+
+	// encode reuses these buffers.
+	text             json.RawMessage
+	encoded, ordered []byte
 }
 
 // prefixRemover holds the codecs of one type with and without the prefix of opaque values.
@@ -283,7 +323,7 @@ func prefixRemovers(types []string) (all []prefixRemover) {
 func (jc *jsonConverter) withoutPrefixes(value json.RawMessage) json.RawMessage {
 	for _, r := range jc.toBare {
 		var again, bare json.RawMessage
-		encoded, err := r.prefixed.Append(nil, &value)
+		encoded, err := r.prefixed.Append(nil, new(value))
 		isExact := err == nil && r.prefixed.Decode(encoded, &again) == nil && jsonvalue.Equal(string(again), string(value))
 		if isExact && r.bare.Decode(encoded, &bare) == nil {
 			return bare
@@ -452,16 +492,17 @@ func (jc *jsonConverter) encode(typ string, text json.RawMessage, key bool) (rep
 	if err != nil {
 		return "", err
 	}
-	b, err := c.Append(nil, &text)
+	jc.text = text
+	jc.encoded, err = c.Append(jc.encoded[:0], &jc.text)
 	switch {
 	case !key:
-		return replica.Text(b), err
+		return replica.Text(jc.encoded), err
 	case err != nil:
 		return "", jsonvalue.InKey(err)
 	}
 	o, err := jc.ordering(typ)
 	if err == nil {
-		b, err = o.Append(nil, b)
+		jc.ordered, err = o.Append(jc.ordered[:0], jc.encoded)
 	}
-	return replica.Text(b), err
+	return replica.Text(jc.ordered), err
 }

@@ -32,7 +32,7 @@ func (s *opSpool) add(op replica.Op) error {
 			return err
 		}
 		s.encoded.Append(encoded)
-		s.sizes, s.last, s.lastBytes = append(s.sizes, len(encoded)), nil, 0
+		s.sizes, s.last, s.lastBytes = append(s.sizes, len(encoded)), s.last[:0], 0
 	}
 	s.last, s.lastBytes = append(s.last, op), s.lastBytes+size
 	return nil
