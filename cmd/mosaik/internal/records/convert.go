@@ -45,6 +45,11 @@ type part struct {
 	field  string // the field that holds it; empty if there is none
 	codec  codec.Codec[json.RawMessage]
 	schema *schema
+	// isString is set if the type is a plain string.
+	isString bool
+
+	text    json.RawMessage // the latest results of encode
+	encoded []byte
 }
 
 // newPart returns the part with a type, or nil if typ is empty.
@@ -60,6 +65,7 @@ func (t *Table) newPart(typ, field string) (p *part, err error) {
 	if p.codec, err = codec.JSON(name, description); err != nil {
 		return nil, err
 	}
+	p.isString = codec.Description(p.codec) == "string"
 	text, err := codec.JSONSchema(name, description)
 	if err == nil {
 		err = json.Unmarshal(text, p.schema)
@@ -67,14 +73,15 @@ func (t *Table) newPart(typ, field string) (p *part, err error) {
 	return p, err
 }
 
-// encode returns the JSON and the encoding of a value. It fails if the part's type cannot hold the value.
+// encode returns the JSON and the encoding of a value. It fails if the part's type cannot hold the value. The
+// next call overwrites the results.
 func (p *part) encode(v any) (text json.RawMessage, encoded []byte, err error) {
-	text = jsonvalue.Append(nil, v)
-	encoded, err = p.codec.Append(nil, &text)
+	p.text = jsonvalue.Append(p.text[:0], v)
+	p.encoded, err = p.codec.Append(p.encoded[:0], &p.text)
 	if e, ok := errors.AsType[*codec.FieldError](err); ok {
 		err = e
 	}
-	return text, encoded, err
+	return p.text, p.encoded, err
 }
 
 // converter converts the records of a table to elements.
@@ -84,6 +91,8 @@ type converter struct {
 
 	// members maps each field that is part of a value to its name in the value.
 	members map[string]string
+	// wholeRecord is set if a value has all fields of its record, under their own names.
+	wholeRecord bool
 	// inferred holds the type of each CSV column that the collection's types leave open.
 	inferred map[string]cellType
 }
@@ -193,6 +202,7 @@ func (c *converter) planValue(typ string) error {
 	for _, f := range fields {
 		c.members[f] = f
 	}
+	c.wholeRecord = c.value.field == "" && len(fields) == len(c.fields)
 	return c.inferTypes(fields)
 }
 
@@ -240,36 +250,36 @@ func (c *converter) inferTypes(fields []string) (err error) {
 }
 
 // element converts a record. It also returns the encoding of the key.
-func (c *converter) element(r record) (e element, key string, err error) {
+func (c *converter) element(r record) (e element, key []byte, err error) {
 	var k, p, v []byte
 	if c.key != nil {
 		if e.Key, k, err = c.identifier(r, c.key); err != nil {
-			return e, "", c.fieldError(r, c.key.field, err)
+			return e, nil, c.fieldError(r, c.key.field, err)
 		}
 	}
 	if c.priority != nil && c.priority.field == "" {
 		if e.Priority, p, err = c.priority.encode(json.Number("0")); err != nil {
-			return e, "", errors.New("the priorities of the queue are not numbers, so name their field with --priority")
+			return e, nil, errors.New("the priorities of the queue are not numbers, so name their field with --priority")
 		}
 	} else if c.priority != nil {
 		if e.Priority, p, err = c.identifier(r, c.priority); err != nil {
-			return e, "", c.fieldError(r, c.priority.field, err)
+			return e, nil, c.fieldError(r, c.priority.field, err)
 		}
 	}
 	if c.value != nil {
 		if e.Value, v, err = c.valueOf(r); err != nil {
-			return e, "", err
+			return e, nil, err
 		}
 	}
 	if size := len(k) + len(p) + len(v); size > groups.MaxCallBytes {
-		return e, "", fmt.Errorf("line %d: the element has %d bytes; the limit is %d", r.line, size, groups.MaxCallBytes)
+		return e, nil, fmt.Errorf("line %d: the element has %d bytes; the limit is %d", r.line, size, groups.MaxCallBytes)
 	}
-	return e, string(k), nil
+	return e, k, nil
 }
 
 // identifier converts a key or a priority. A number and its text are interchangeable.
 func (c *converter) identifier(r record, p *part) (text json.RawMessage, encoded []byte, err error) {
-	v := r.values[p.field]
+	v, _ := r.get(p.field)
 	if n, ok := v.(json.Number); ok && p.schema.Type == textCell {
 		v = n.String()
 	}
@@ -291,18 +301,22 @@ func (c *converter) identifier(r record, p *part) (text json.RawMessage, encoded
 // valueOf converts the value of a record.
 func (c *converter) valueOf(r record) (text json.RawMessage, encoded []byte, err error) {
 	var v any
-	if field := c.value.field; field != "" {
-		if _, ok := r.values[field]; !ok {
+	switch field := c.value.field; {
+	case field != "":
+		content, ok := r.get(field)
+		if !ok {
 			return nil, nil, c.fieldError(r, field, errors.New("it is missing"))
 		}
-		v, err = c.member(r, field, c.value.schema)
-	} else {
+		v, err = c.member(r, field, content, c.value.schema)
+	case c.wholeRecord && !c.csv:
+		v = r.object
+	default:
 		v, err = c.object(r)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, isText := v.(string); !isText && codec.Description(c.value.codec) == "string" {
+	if _, isText := v.(string); !isText && c.value.isString {
 		v = string(jsonvalue.Append(nil, v))
 	}
 	if text, encoded, err = c.value.encode(v); err == nil {
@@ -330,13 +344,13 @@ func (c *converter) fieldOf(err error) string {
 // object returns the fields of a record as an object. A struct gets the zero value for null and for an empty cell.
 func (c *converter) object(r record) (map[string]any, error) {
 	object := make(map[string]any, len(r.values))
-	for _, field := range slices.Sorted(maps.Keys(r.values)) {
+	for field, content := range r.all {
 		name, ok := c.members[field]
 		if !ok {
 			continue
 		}
 		s := c.value.schema.Properties[name]
-		v, err := c.member(r, field, s)
+		v, err := c.member(r, field, content, s)
 		if err != nil {
 			return nil, err
 		}
@@ -350,12 +364,12 @@ func (c *converter) object(r record) (map[string]any, error) {
 	return object, nil
 }
 
-// member returns a field of a record. It converts a CSV cell to its inferred type or else to s.
-func (c *converter) member(r record, field string, s *schema) (any, error) {
+// member returns the value for the content of a field. It converts a CSV cell to its inferred type or else to s.
+func (c *converter) member(r record, field string, content any, s *schema) (any, error) {
 	if !c.csv {
-		return r.values[field], nil
+		return content, nil
 	}
-	cell := r.values[field].(string)
+	cell := content.(string)
 	typ, ok := c.inferred[field]
 	if !ok {
 		typ = s.cellType(cell)

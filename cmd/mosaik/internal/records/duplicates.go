@@ -25,15 +25,14 @@ type digest [digestSize]byte
 type keyIndex struct {
 	entries spool.Buffer // for each record: the digests of its key and of its data, and its line
 	count   int
+	data    []byte // reused by add
 }
 
-func (x *keyIndex) add(key string, e element, line int) {
-	k, data := sha256.Sum256([]byte(key)), sha256.New()
-	data.Write(e.Priority)
-	data.Write([]byte{0})
-	data.Write(e.Value)
+func (x *keyIndex) add(key []byte, e element, line int) {
+	x.data = append(append(append(x.data[:0], e.Priority...), 0), e.Value...)
+	k, data := sha256.Sum256(key), sha256.Sum256(x.data)
 	x.entries.Append(k[:digestSize])
-	x.entries.Append(data.Sum(nil)[:digestSize])
+	x.entries.Append(data[:digestSize])
 	x.entries.Append(binary.BigEndian.AppendUint64(nil, uint64(line)))
 	x.count++
 }
@@ -54,7 +53,7 @@ func (x *keyIndex) findDuplicates() (d duplicates, err error) {
 		data digest
 		line int
 	}
-	seen := make(map[digest]occurrence)
+	seen := make(map[digest]occurrence, min(x.count, keysPerPass))
 	entry := make([]byte, 2*digestSize+8)
 	passes := uint32(min(1+x.count/keysPerPass, maxPasses))
 	for pass := range passes {

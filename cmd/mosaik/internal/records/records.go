@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -62,10 +63,43 @@ type Table struct {
 // record is one row or object.
 type record struct {
 	line int
-	// values holds a string for each cell of a CSV row, and the result of parseValue for each member of an object.
+	// object is the canonical form of a JSON record. It is nil for a CSV row.
+	object jsonvalue.Raw
+	// values holds a string for each cell of a CSV row.
 	values map[string]any
 	// quoted holds the columns whose cells are in quotes.
 	quoted map[string]bool
+}
+
+// get returns a cell of a row, or the result of parseValue for a member of an object.
+func (r record) get(field string) (v any, ok bool) {
+	if r.object == nil {
+		v, ok = r.values[field]
+		return v, ok
+	}
+	for name, member := range r.object.MembersInPlace() {
+		if string(name) == field {
+			return parseValue(member), true
+		}
+	}
+	return nil, false
+}
+
+// all yields the fields in the order of their names, with the same values as get.
+func (r record) all(yield func(field string, v any) bool) {
+	if r.object == nil {
+		for _, field := range slices.Sorted(maps.Keys(r.values)) {
+			if !yield(field, r.values[field]) {
+				return
+			}
+		}
+		return
+	}
+	for field, member := range r.object.Members() {
+		if !yield(field, parseValue(member)) {
+			return
+		}
+	}
 }
 
 // maxHeadBytes is the size of the start of a file from which its format and its header are determined.
@@ -125,9 +159,10 @@ func (t *Table) load(in io.Reader) error {
 // addFields counts a JSON object, and collects its fields.
 func (t *Table) addFields(line int, object jsonvalue.Raw) error {
 	known := len(t.fields)
-	for name := range object.Members() {
-		if t.firstLine[name] == 0 {
-			t.firstLine[name], t.fields = line, append(t.fields, name)
+	for name := range object.MembersInPlace() {
+		if t.firstLine[string(name)] == 0 {
+			field := string(name)
+			t.firstLine[field], t.fields = line, append(t.fields, field)
 		}
 	}
 	slices.Sort(t.fields[known:])
@@ -165,11 +200,7 @@ func (t *Table) scan(each func(record) error) error {
 		if canonical, err = jsonvalue.Canonical(canonical[:0], object); err != nil {
 			return fmt.Errorf("line %d: %w", line, err)
 		}
-		values := make(map[string]any)
-		for name, member := range jsonvalue.Raw(canonical).Members() {
-			values[name] = parseValue(member)
-		}
-		return each(record{line: line, values: values})
+		return each(record{line: line, object: canonical})
 	})
 }
 
@@ -181,8 +212,10 @@ func (t *Table) scanJSON(each func(line int, object jsonvalue.Raw) error) error 
 	limiter := &recordLimiter{in: t.source.open()}
 	d := jsontext.NewDecoder(limiter, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) // jsonvalue explains these errors.
 	for at, inArray := t.source.newCursor(), false; ; {
-		decoded := d.InputOffset()
-		next, err := at.skipWhile(func(b byte) bool { return at.offset < decoded || strings.IndexByte(", \t\r\n", b) >= 0 })
+		if err := at.skipTo(d.InputOffset()); err != nil {
+			return err
+		}
+		next, err := at.skipWhile(func(b byte) bool { return strings.IndexByte(", \t\r\n", b) >= 0 })
 		limiter.start = at.offset
 		var text jsontext.Value
 		switch {

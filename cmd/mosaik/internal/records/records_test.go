@@ -222,7 +222,7 @@ func TestDuplicatesAmongManyKeys(t *testing.T) {
 		if i >= keysPerPass+20 {
 			e.Value = []byte("1")
 		}
-		keys.add(strconv.Itoa(i%keysPerPass), e, i+1)
+		keys.add([]byte(strconv.Itoa(i%keysPerPass)), e, i+1)
 	}
 	d, err := keys.findDuplicates()
 	if want := (conflict{keysPerPass + 20, keysPerPass + 21, 21}); err != nil || d.conflict == nil || *d.conflict != want {

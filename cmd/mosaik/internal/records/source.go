@@ -135,12 +135,35 @@ func (c *cursor) skipWhile(skip func(next byte) bool) (byte, error) {
 			return 0, err
 		case !skip(b):
 			return b, c.in.UnreadByte()
-		case b == '\n':
-			c.line, c.column, c.byteColumn = c.line+1, 1, 0
-		case utf8.RuneStart(b):
-			c.column++
 		}
-		c.offset++
-		c.byteColumn++
+		c.pass(b)
 	}
+}
+
+// skipTo advances to an offset within the text.
+func (c *cursor) skipTo(offset int64) error {
+	for c.offset < offset {
+		part, err := c.in.Peek(int(min(offset-c.offset, bufferSize)))
+		if err != nil {
+			return err
+		}
+		c.pass(part...)
+		_, _ = c.in.Discard(len(part)) // The bytes are buffered.
+	}
+	return nil
+}
+
+// pass moves the position beyond text.
+func (c *cursor) pass(text ...byte) {
+	line, column, byteColumn := c.line, c.column, c.byteColumn
+	for _, b := range text {
+		switch {
+		case b == '\n':
+			line, column, byteColumn = line+1, 1, 0
+		case utf8.RuneStart(b):
+			column++
+		}
+		byteColumn++
+	}
+	c.offset, c.line, c.column, c.byteColumn = c.offset+int64(len(text)), line, column, byteColumn
 }
