@@ -10,6 +10,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -24,7 +25,7 @@ const (
 	// maxLineBytes exceeds the limit of an append, because JSON can be much longer than the encoded item.
 	maxLineBytes = 8 * groups.MaxCallBytes
 	// batchBytes is the size of the input buffer, and so of a batch of short lines.
-	batchBytes = 512 << 10
+	batchBytes = cli.ReadAheadBytes
 )
 
 // AppendOptions holds the flags of "mosaik log append".
@@ -77,13 +78,14 @@ func (p itemParser) parse(s string, lenient bool) (text, error) {
 	if isText(p.typ) {
 		return parseArg(p.typ, s)
 	}
-	if err := input.CheckUTF8([]byte(s)); err != nil {
+	raw, trimmed := []byte(s), strings.TrimSpace(s)
+	if err := input.CheckUTF8(raw); err != nil {
 		return "", err
 	}
-	err := json.Unmarshal([]byte(s), new(json.RawMessage))
-	switch trimmed := strings.TrimSpace(s); {
-	case err == nil:
+	if json.Valid(raw) {
 		return text(trimmed), nil
+	}
+	switch err := json.Unmarshal(raw, new(json.RawMessage)); {
 	case strings.HasPrefix(trimmed, "{") || strings.HasPrefix(trimmed, "["):
 		return "", fmt.Errorf("invalid JSON: %w; put each item on one line, as jq -c does, or use --text for strings", err)
 	case lenient:
@@ -189,8 +191,8 @@ type lineBatch struct {
 	values []text
 }
 
-// appendBatch appends the items of b that the log lacks. If the log rejects them as too large or invalid, it continues with
-// smaller batches, until the error is about a single line.
+// appendBatch appends the items of b that the log lacks. If the log rejects them as too large or invalid, or has no
+// room for all of them, it continues with smaller batches, until the error is about a single line.
 func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
 	if a.consumed+uint64(len(b.values)) > a.stored && a.stored > 0 {
 		// After a loss, another run may have used the number previous for fewer items.
@@ -211,7 +213,7 @@ func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
 			var err error
 			switch n, err = a.append(clientopt.WithSmallBatch(ctx), b.values[:size]); {
 			case err == nil:
-			case size > 1 && (errors.Is(err, groups.ErrTooLarge) || isInvalidValue(err)):
+			case size > 1 && (errors.Is(err, groups.ErrTooLarge) || errors.Is(err, collections.ErrLogFull) || isInvalidValue(err)):
 				limit = size / 2
 			case size > 1:
 				return fmt.Errorf("lines %d to %d: %w", b.lines[0], b.lines[size-1], err)

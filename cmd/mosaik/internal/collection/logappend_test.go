@@ -23,9 +23,9 @@ type testLog[T any] struct {
 	client *jsoncollection.LogClient
 }
 
-func newTestLog[T any](t *testing.T) testLog[T] {
+func newTestLog[T any](t *testing.T, opts ...collections.Option) testLog[T] {
 	node := testnet.Simulated(t, 1).Node(0)
-	log, err := collections.NewLog[T](node, "l")
+	log, err := collections.NewLog[T](node, "l", opts...)
 	if err == nil {
 		_, err = log.Append(t.Context())
 	}
@@ -84,6 +84,22 @@ func TestAppendLines(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A log that has no room for a whole batch gets the lines that fit.
+func TestAppendLinesToFullLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestLog[string](t, collections.KeepBytes(1<<20), collections.KeepUnread())
+		if err := l.log.Cursor("idle").Seek(t.Context(), collections.Oldest()); err != nil {
+			t.Fatal(err)
+		}
+		r, err := l.appendLines(AppendOptions{Text: true}, strings.NewReader(strings.Repeat(strings.Repeat("x", 10_000)+"\n", 200)))
+		line := fmt.Sprintf("line %d: ", r.Appended+1)
+		if !errors.Is(err, collections.ErrLogFull) || !strings.HasPrefix(err.Error(), line) || len(l.values()) != r.Appended {
+			t.Errorf("got %+v, %v; want ErrLogFull in %q", r, err, line)
+		}
+	})
 }
 
 // Several lines never share an append above 1 MiB, which would exclude v0.14. A single line may be larger.
