@@ -36,6 +36,10 @@ func certificateOption() (libp2ptls.IdentityOption, error) {
 	}), nil
 }
 
+// keyExchanges lists the key exchanges for TCP. All releases support the first, which resists quantum computers. Without an
+// explicit list, a client also generates a P-384 key that no peer uses, and the first such key takes several milliseconds.
+var keyExchanges = []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.CurveP384, tls.X25519, tls.CurveP256}
+
 // tlsTransport is libp2p's TLS for TCP connections, with certificates that are valid at all times. libp2p's own
 // transport has no option for that.
 type tlsTransport struct {
@@ -80,6 +84,7 @@ func (tt *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID
 	}
 	config, keys := tt.identity.ConfigForPeer(p)
 	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
+	config.CurvePreferences = keyExchanges
 	c := &tlsConn{self: tt.self}
 	config.VerifyConnection = func(tls.ConnectionState) (err error) {
 		select {
