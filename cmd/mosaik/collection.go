@@ -8,17 +8,19 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
-// collectionCommands returns one command for each kind of collection.
-func collectionCommands() (cmds []*cobra.Command) {
+// collectionCommands returns the constructor of the command for each kind of collection, by name.
+func collectionCommands() map[string]func() *cobra.Command {
+	builders := map[string]func() *cobra.Command{"lock": lockcmd.Command, "log": logCommand}
 	for _, k := range collection.Kinds {
-		cmds = append(cmds, collectionCommand(k))
+		builders[k.Name] = func() *cobra.Command { return collectionCommand(k) }
 	}
-	return cmds
+	return builders
 }
 
 // collectionRunFunc runs a subcommand of a collection. args holds the arguments after the collection's name.

@@ -63,6 +63,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -72,7 +74,6 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/credentials"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/localcmd"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
@@ -95,7 +96,7 @@ func main() {
 		signals = append(signals, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
-	err := rootCommand().ExecuteContext(ctx)
+	err := rootCommandFor(os.Args[1:]).ExecuteContext(ctx)
 	interrupted := errors.Is(err, context.Canceled) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
 	defer stop()
 	exit, ok := errors.AsType[*cli.ExitError](err)
@@ -123,7 +124,42 @@ func printError(ctx context.Context, err error) {
 	chans.WaitGrace(ctx, time.Second, chans.Go(func() { fmt.Fprintln(os.Stderr, "mosaik:", text) }))
 }
 
+// rootCommandFor is like rootCommand, but omits the other subcommands if args select a collection. Scripts run those commands
+// in loops, and defining all flags takes several milliseconds.
+func rootCommandFor(args []string) *cobra.Command {
+	if len(args) > 0 {
+		if build := collectionCommands()[args[0]]; build != nil {
+			delayFirstGC()
+			return rootWith(build())
+		}
+	}
+	return rootCommand()
+}
+
+// delayFirstGC raises the heap size that starts the first garbage collection from 4 MiB to 16 MiB, so that a short command
+// exits without one. Later collections run as usual.
+func delayFirstGC() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	usual := debug.SetGCPercent(400)
+	runtime.AddCleanup(new(*byte), func(percent int) { debug.SetGCPercent(percent) }, usual)
+}
+
+// rootCommand returns the command with all its subcommands.
 func rootCommand() *cobra.Command {
+	all := append(statusCommands(), nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
+		streamCommand(), storecmd.Command(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
+		localcmd.RecoverCommand(), localcmd.CompareCommand(), localcmd.AdvanceTimeCommand(),
+		credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
+		versionCommand(), webCommand(), dhtCommand(), restorecmd.Command())
+	for _, build := range collectionCommands() {
+		all = append(all, build())
+	}
+	return rootWith(all...)
+}
+
+func rootWith(subcommands ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use: "mosaik",
 		Long: `Runs, inspects and operates mosaik networks, and the stores of stopped nodes. For a demonstration:
@@ -132,14 +168,7 @@ func rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(statusCommands()...)
-	root.AddCommand(collectionCommands()...)
-	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
-		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
-		localcmd.RecoverCommand(), localcmd.CompareCommand(), localcmd.AdvanceTimeCommand(),
-		credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
-		versionCommand(), webCommand(), dhtCommand())
-	root.AddCommand(restorecmd.Command())
+	root.AddCommand(subcommands...)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	groupByTask(root)

@@ -153,10 +153,18 @@ func IsKept(ctx context.Context, net *mosaik.Network, kind, name string, log io.
 // isAdvertised reports whether a storage node advertises a collection. It returns false if no such node is known after the
 // first round of discovery or after maxKeeperSearch, or if ctx is done first.
 func isAdvertised(ctx context.Context, net *mosaik.Network, kind, name string) bool {
+	changed, stop := net.Discovery().Watch()
+	defer stop()
 	for start := time.Now(); ; {
 		complete := node.Of(net).Agent.FirstRoundPending() == "" || !inspect.Searching(net, start, maxKeeperSearch)
-		if kept := surveyOf(net, kind, input.Text(name)).keepers > 0; kept || complete || !backoff.Sleep(ctx, pollInterval) {
+		if kept := surveyOf(net, kind, input.Text(name)).keepers > 0; kept || complete {
 			return kept
+		}
+		select {
+		case <-changed:
+		case <-time.After(pollInterval): // The end of the first round has no notification.
+		case <-ctx.Done():
+			return false
 		}
 	}
 }

@@ -38,8 +38,10 @@ func (d *daemon) announce(ctx context.Context) {
 	defer stop()
 	var last []string
 	for first := true; ; first = false {
-		if a := d.announcement(); first || !slices.Equal(a.Addrs, last) {
-			last = a.Addrs
+		// Most changes of the catalog concern other nodes, and an announcement has to query all network interfaces.
+		if addrs := d.net.Discovery().Catalog().Local().Addr().Addrs; first || !slices.Equal(addrs, last) {
+			last = addrs
+			a := d.announcement()
 			text := a.String()
 			if d.cfg.JSON {
 				line, err := json.Marshal(a)
