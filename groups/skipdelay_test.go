@@ -79,6 +79,12 @@ func TestBootstrapDelayRemains(t *testing.T) {
 			l.Isolate(3)
 			l.wantDelay(l.joinFirst(3)...)
 		},
+		"while another node has the name with another key": func(l lan) {
+			l.bootNumbered(4, 3)
+			join(l.t, l.Node(3), groups.RandomKey())
+			time.Sleep(time.Second)
+			l.wantDelay(l.joinFirst(3)...)
+		},
 		"if it is longer than the default": func(l lan) {
 			l.bootNumbered(3, 3)
 			l.wantDelay(l.joinFirst(3, groups.WithConsensus(groups.Consensus{BootstrapDelay: 4 * time.Second}))...)

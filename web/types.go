@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// declareTimeout is how long a first write waits for a Go program to declare the types of a collection.
+	// declareTimeout is how long a first write waits for declared types, if the network has a Go program.
 	declareTimeout    = time.Second
 	typesPollInterval = 50 * time.Millisecond
 )
@@ -30,7 +30,7 @@ func (c *call) ensureTypes(ctx context.Context) error {
 }
 
 // declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
-// declareTimeout. It updates h.types.
+// declareTimeout. It updates c.collection.types.
 func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
 	h := &c.collection
 	for start := time.Now(); h.untyped(); {

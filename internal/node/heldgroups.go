@@ -53,6 +53,9 @@ func (n *Node) heldGroups() ([]id.ID, error) {
 	return held, err
 }
 
+// AllRegistered reports whether the same-host registry lists all running nodes that can be peers of this node.
+func (n *Node) AllRegistered() bool { return !n.SpansHosts && n.Agent.UsesRegistry() }
+
 // GroupsHeldBy asks a peer which groups it has open or in a store. A peer of the previous release reports only its open groups.
 // The request times out after ten seconds.
 func (n *Node) GroupsHeldBy(ctx context.Context, peer id.PeerID) (held []id.ID, _ error) {

@@ -49,11 +49,14 @@ type peerGroups struct {
 	groups []id.ID
 }
 
-// lookup returns the groups with the given name. The result must not be modified.
-func (x *groupNameIndex) lookup(name string, catalog discovery.Catalog, now time.Duration) []peerGroups {
+// indexAge is the age of the index that a check on each tick accepts.
+const indexAge = Tick / 2
+
+// lookup returns the groups with the given name, as of at most maxAge ago. The result must not be modified.
+func (x *groupNameIndex) lookup(name string, catalog discovery.Catalog, now, maxAge time.Duration) []peerGroups {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if catalog == x.catalog || now-x.builtAt < Tick/2 {
+	if catalog == x.catalog || now-x.builtAt < maxAge {
 		return x.byName[name]
 	}
 	x.catalog, x.builtAt, x.byName = catalog, now, make(map[string][]peerGroups)
@@ -101,8 +104,8 @@ func (s *Service) hasGroup(group id.ID) bool {
 
 // findNameClash returns a group that clashes with this group. It skips peers that are in both groups, because their
 // clash is intentional.
-func (l *loop) findNameClash() (nameClash, bool) {
-	for _, x := range l.svc.groupNames.lookup(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now()) {
+func (l *loop) findNameClash(maxAge time.Duration) (nameClash, bool) {
+	for _, x := range l.svc.groupNames.lookup(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now(), maxAge) {
 		if x.peer.HasGroup(l.cfg.ID) {
 			continue
 		}
@@ -157,7 +160,7 @@ func (l *loop) checkNameClash(now time.Duration) {
 		w.since = 0
 		return
 	}
-	if x, ok := l.findNameClash(); ok {
+	if x, ok := l.findNameClash(indexAge); ok {
 		w.found = x
 	}
 	// The warning comes one tick early, so that it precedes the bootstrap.
@@ -183,7 +186,7 @@ func (l *loop) nameClashObstacle() string {
 	if !l.cfg.Named || !l.cfg.KeyChanging || l.seedPending {
 		return ""
 	}
-	if x, ok := l.findNameClash(); ok {
+	if x, ok := l.findNameClash(indexAge); ok {
 		return "the secret is being changed, but " + l.describeNameClash(x) + ": " + nameClashAdvice
 	}
 	return ""

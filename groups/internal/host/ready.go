@@ -48,7 +48,7 @@ func (l *loop) checkRollout(obstacles []core.Obstacle) {
 		return
 	}
 	// The group must be new: no peer may have it, also under another ID, which a wrong secret or signature would cause.
-	_, clash := l.findNameClash()
+	_, clash := l.findNameClash(indexAge)
 	if !bootstrap.Judge(bootstrap.Evidence{Obstacles: obstacles, Known: clash}).New {
 		return
 	}

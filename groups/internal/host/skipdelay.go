@@ -16,7 +16,8 @@ const (
 // trySkipDelay lets the engine bootstrap the group without the delay if no node can have it unseen. It returns the time of
 // the next attempt, or zero if the next tick is soon enough.
 func (l *loop) trySkipDelay(now time.Duration, b *batch) (retryAt time.Duration) {
-	if !l.cfg.SkipsDelay || !l.gate.unjoined.Load() || len(l.bonds)+1 < l.cfg.Engine.Expect {
+	isDelayed := l.gate.unjoined.Load() && !l.observes && now < l.openedAt+l.cfg.Engine.BootstrapDelay
+	if !l.cfg.SkipsDelay || !isDelayed || len(l.bonds)+1 < l.cfg.Engine.Expect {
 		return 0
 	}
 	justOpened := now < l.openedAt+Tick
@@ -38,6 +39,9 @@ func (l *loop) trySkipDelay(now time.Duration, b *batch) (retryAt time.Duration)
 // onlyBondsHaveGroup reports whether each peer without a bond has responded that it does not have the group. The catalog
 // cannot show that, because the announcement of a peer may be in transit; see rollcall.go.
 func (l *loop) onlyBondsHaveGroup() bool {
+	if _, clash := l.findNameClash(0); clash { // the peer may have the group under another ID; see checkNameClash
+		return false
+	}
 	var others []agent.ListedPeer
 	for p := range l.svc.node.Disc.Catalog().Peers() {
 		if l.bonds[p.ID()] != nil || p.ID() == l.cfg.Engine.Self {

@@ -136,7 +136,7 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 	if err := config.check(k); err != nil {
 		return Definition{}, err
 	}
-	if s.awaitExpectedNodes(ctx) { // Opening the map ends the search for it, and its bootstrap has its own rules.
+	if s.awaitNewNetwork(ctx) { // Opening the map ends the search for it.
 		if _, err := s.write(ctx); err != nil {
 			return Definition{}, err
 		}

@@ -301,14 +301,17 @@ func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
 	return groups.ErrClosed
 }
 
-// bootstrapped reports whether this node or a peer that advertises the map knows of a history or a backup of it, or whether such
-// a peer does not respond.
+// bootstrapped reports whether the map may be known to this node or to a peer that advertises it.
 func (s *Store) bootstrapped(ctx context.Context) bool {
-	peers := append(s.advertisers(s.group), s.net.ID())
+	return s.knownTo(ctx, append(s.advertisers(s.group), s.net.ID()))
+}
+
+// knownTo reports whether one of the nodes knows of a history or a backup of the map, or does not respond.
+func (s *Store) knownTo(ctx context.Context, peers []id.PeerID) bool {
 	statuses := s.statusOf(ctx, peers)
 	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {
-		g := groupIn(&n, s.group)
-		return g != nil && (g.History != "" || g.Code == status.CodeHistoryUnreachable || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline))
+		g, stored := groupIn(&n, s.group), slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline)
+		return stored || g != nil && (g.History != "" || g.Code == status.CodeHistoryUnreachable)
 	})
 }
 

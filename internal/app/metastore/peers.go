@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -73,12 +74,16 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 	return nil
 }
 
-// awaitExpectedNodes reports whether all expected storage nodes appear while this node is still searching for the map, and has no
-// reason to expect that it exists.
-func (s *Store) awaitExpectedNodes(ctx context.Context) bool {
-	for s.opts.Members > 0 && s.remainingDiscovery() >= 0 && s.view.Load().absent && !s.required.Load() {
-		if len(s.storageNodes()) >= s.opts.Members {
-			return true
+// awaitNewNetwork reports whether, during the search for peers, all expected storage nodes appear and none of them has the map.
+// Only the same-host registry shows that no other node is missing, such as a program that has a collection.
+func (s *Store) awaitNewNetwork(ctx context.Context) bool {
+	n := node.Of(s.net)
+	if s.opts.Members == 0 || !n.AllRegistered() {
+		return false
+	}
+	for s.remainingDiscovery() >= 0 && s.view.Load().absent && !s.required.Load() {
+		if n.Agent.FirstRoundPending() == "" && len(s.storageNodes()) >= s.opts.Members {
+			return !s.knownTo(ctx, s.storageNodes())
 		}
 		if !backoff.Sleep(ctx, peersInterval) {
 			break
