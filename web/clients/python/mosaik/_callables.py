@@ -80,7 +80,7 @@ async def call_guarded(runtime: Runtime, function: Callable[[], object], cancele
         except BaseException as e:
             reraise(e)
 
-    return await runtime.run_handler(call, canceled)
+    return await runtime.run_handler(call, canceled, guarded=True)
 
 
 def _may_be_sigint(error: BaseException) -> bool:

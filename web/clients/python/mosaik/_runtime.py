@@ -7,7 +7,6 @@ an event loop.
 
 import abc
 import asyncio
-import collections
 import contextlib
 import contextvars
 import math
@@ -221,8 +220,11 @@ class Runtime(abc.ABC):
         """Run work concurrently, and return a function that waits for it to finish."""
 
     @abc.abstractmethod
-    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
-        """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible."""
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag, *, guarded: bool = False) -> Any:
+        """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible.
+
+        guarded means that the handler raises no SystemExit.
+        """
 
     @abc.abstractmethod
     async def shield[T](self, cleanup: Coroutine[Any, Any, T]) -> T:
@@ -244,42 +246,15 @@ class Runtime(abc.ABC):
     async def let_others_run(self) -> None:
         """Let the tasks or the threads that are ready run first."""
 
-    @abc.abstractmethod
     def spawn_soon(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> Callable[[], Awaitable[None]]:
         """Like spawn, but start work within POLL_INTERVAL, unless the returned function was called by then."""
+        return self.spawn(work(), name)  # Once busy threads hold the GIL, the start of a thread can take seconds.
 
     async def sleep(self, seconds: float) -> None:
         await self.wait_flag(Flag(), seconds)
 
 
-class _DeferredThread:
-    """Work that needs no thread if it is joined before it starts."""
-
-    def __init__(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-        self.name, self._joined = name, False
-        self._work, self._owner, self._running = work, process_id(), threading.Lock()
-
-    def is_wanted(self) -> bool:
-        return not self._joined and self._owner == process_id()
-
-    async def run(self) -> None:
-        with self._running:
-            if not self._joined:
-                await self._work()
-
-    async def join(self) -> None:
-        self._joined = True
-        if self._owner == process_id():  # A forked child has only the thread that forked.
-            with self._running:
-                pass
-        stop_if_copied()
-
-
 class BlockingRuntime(Runtime):
-    def __init__(self) -> None:
-        self._deferred: collections.deque[_DeferredThread] = collections.deque()
-        self._starter: object = None  # the process in which a thread is about to start the deferred ones
-
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         try:
             return select_sockets(wanted, timeout)
@@ -302,26 +277,7 @@ class BlockingRuntime(Runtime):
 
         return join
 
-    def spawn_soon(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> Callable[[], Awaitable[None]]:
-        self._deferred.append(deferred := _DeferredThread(work, name))
-        if self._starter != process_id():
-            _start_thread(self._start_deferred, name)
-        return deferred.join
-
-    async def _start_deferred(self) -> None:
-        """Start the threads that are still wanted after POLL_INTERVAL. Concurrent calls are harmless."""
-        self._starter = process_id()
-        try:
-            time.sleep(POLL_INTERVAL)  # noqa: ASYNC251
-            stop_if_copied()
-        finally:
-            self._starter = None
-        with contextlib.suppress(IndexError):
-            while True:
-                if (deferred := self._deferred.popleft()).is_wanted():
-                    _start_thread(deferred.run, deferred.name)
-
-    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag, *, guarded: bool = False) -> Any:
         with killed_by_fork():
             result = handler()
         if isinstance(result, types.CoroutineType):
@@ -522,9 +478,10 @@ class AsyncioRuntime(Runtime):
 
         return join
 
-    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag, *, guarded: bool = False) -> Any:
         awaitable = handler()
-        if isinstance(awaitable, types.CoroutineType) and not canceled.is_set():
+        # An eager task would raise SystemExit from its constructor.
+        if guarded and isinstance(awaitable, types.CoroutineType) and not canceled.is_set():
             task = _start_at_once(awaitable)
         elif isinstance(awaitable, Awaitable):
             task = asyncio.ensure_future(awaitable)
