@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
@@ -62,6 +63,9 @@ func addAppendCommand(add addSubcommandFunc) {
 				text += fmt.Sprintf("; the log already had %s of this source", humanize.Number(r.Skipped))
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
+		}
+		if cmd.Context().Err() != nil && errors.Is(err, groups.ErrOutcomeUnknown) { // The count omits the lines that err names.
+			return &cli.ExitError{Code: exitInterrupted, Err: fmt.Errorf("interrupted: %w", err)}
 		}
 		return err
 	})
