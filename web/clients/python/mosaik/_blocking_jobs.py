@@ -51,7 +51,7 @@ class Job:
     def step[T: Target](self, target: T, name: str) -> T:
         """Return a collection or a log for one write. It happens once, and every retry gets its first outcome.
 
-            number = job.step(counters, "number").add("invoice")
+            number = job.step(counters, "number").add("invoice")  # with await in asyncio
 
         The name has 1 to 256 bytes; in a loop, include a stable id. Any thread can write while the handler or the
         "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.

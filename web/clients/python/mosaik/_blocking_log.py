@@ -207,10 +207,10 @@ class Cursor(Consumer):
     def run(self, handler: Callable[[Batch], object], *, batch_size: int = 1000, stop: StopEvent | None = None) -> None:
         """Wait for the cursor, call handler with batches of items, and commit each batch, until stop is set.
 
-        Do not use a "with" statement as well. Items are processed at least once; Batch.step writes their output exactly
-        once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated. If a
-        write overlaps an earlier batch or is too large, the batch is split, unless a step may have an outcome for it.
-        Such a batch keeps its bounds for every batch_size. Any other exception ends run without a commit. So does a
+        Do not use a "with" statement as well. Items are processed at least once; Batch.step writes their output
+        exactly once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated.
+        If a write overlaps an earlier batch or is too large, the batch is split, unless a step may have an outcome for
+        it. Such a batch keeps its bounds for every batch_size. Any other exception ends run without a commit. So does a
         reused step, even if handler catches its Error.
 
         run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for

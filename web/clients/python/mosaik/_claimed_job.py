@@ -61,10 +61,21 @@ class AsyncJob:
         self._steps = StepUses()
 
     def step[T: AsyncTarget](self, target: T, name: str) -> T:
+        """Return a collection or a log for one write. It happens once, and every retry gets its first outcome.
+
+            number = job.step(counters, "number").add("invoice")  # with await in asyncio
+
+        The name has 1 to 256 bytes; in a loop, include a stable id. Any thread can write while the handler or the
+        "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
+        """
         query = {"claim": self._claim.path, "step": name, **self._item_query()}
         return self._steps.bind(target, query)
 
     async def id(self) -> str:
+        """Request an ID that is the same in all attempts and differs for every other job, even one with the same key.
+
+        Use it as the idempotency key for an external API.
+        """
         path = self._claim.path + "/stable-id"
         request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE)
         return str((await self._claim.transport.ask(request))["stable_id"])
@@ -74,6 +85,10 @@ class AsyncJob:
         return {"item_time": grant["time"]} if "time" in grant else {}
 
     async def done(self, result: Any = None) -> None:
+        """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost.
+
+        The result is ignored unless keeps_result is set, because the policy has a result_ttl; see Queue.result.
+        """
         self._steps.check()
         if result is not None and self.keeps_result:
             await self.done_and_enqueue(result=result)
@@ -81,6 +96,11 @@ class AsyncJob:
         await self._claim.end("done")
 
     async def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
+        """Complete the job and add the next jobs to the same queue in one atomic write. Return their keys.
+
+        The next jobs get this job's trace.
+        If the server rejects the write, for example because the queue is full, that error is a failed attempt.
+        """
         self._steps.check()
         keyed = [dataclasses.replace(job, key=uuid.uuid4().hex) if job.key is None else job for job in jobs]
         completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
@@ -111,14 +131,21 @@ class AsyncJob:
             await self._report(PermanentError(f"cannot encode the job's result: {e}"))
 
     async def give_back(self, delay: float = 0) -> None:
+        """Release the job, so that it can be claimed again after delay seconds."""
         await self._claim.end("return", parameters(delay=delay))
 
     async def fail(self, error: object, permanent: bool = False) -> None:
+        """Report a failed attempt with an exception or a message.
+
+        The queue records the error and retries the job according to its policy. A permanent error
+        makes the job a dead letter.
+        """
         message = error_message(error)
         failure = {"message": message, "traceback": failure_traceback(error, message)}
         await self._claim.end("fail", parameters(permanent=permanent, backoff=not permanent), encoded(failure))
 
     async def snooze(self, delay: float) -> None:
+        """Postpone the job by delay seconds. The attempt does not count."""
         await self._claim.end("snooze", parameters(delay=max(delay, 0)))
 
     async def _report(self, error: BaseException | None) -> None:

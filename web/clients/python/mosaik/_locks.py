@@ -199,6 +199,7 @@ class AsyncEntryLease(AsyncLease):
         return cast(AsyncEntryLease, await super().__aenter__())
 
     async def update(self, value: Any) -> None:
+        """Replace the entry's value, and keep the lease. If the lease has ended, the Error has the code "aborted"."""
         if not self.token:
             raise Error(
                 "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"

@@ -1,4 +1,7 @@
-"""The durable log, with its cursors and worker groups. The blocking classes wrap these and document their methods."""
+"""The durable log, with its cursors and worker groups. The blocking classes wrap these.
+
+".ci/clients fix" copies the docstrings of the public methods from the blocking classes, so edit them there.
+"""
 
 import contextlib
 import copy
@@ -105,6 +108,7 @@ class AsyncLog:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
+        """Append an item. See append_batch."""
         return await self._append([value], {}, source, sequence, previous, trace)
 
     async def append_batch(
@@ -116,6 +120,15 @@ class AsyncLog:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
+        """Append items atomically, up to about 4 MiB, and return their offsets.
+
+        The log accepts each sequence number of a source once, in any order, so a producer can repeat an append after a
+        crash. A repetition of the highest number returns the original offsets, and a repetition of a lower number
+        returns Span(0, 0). Both have duplicate set.
+
+        previous is the number of the source's previous append. If the log does not have it, as after a restore, the
+        append fails with the code "aborted". A full log raises LogFullError.
+        """
         return await self._append(values, {}, source, sequence, previous, trace)
 
     async def append_if(
@@ -128,6 +141,10 @@ class AsyncLog:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span | None:
+        """Append items like append_batch if the first one gets the offset next_offset, and return None otherwise.
+
+        A call that returns None does not use up its sequence number.
+        """
         try:
             return await self._append(values, {"if_next": str(next_offset)}, source, sequence, previous, trace)
         except Error as e:
@@ -163,6 +180,7 @@ class AsyncLog:
         return Span(span["first"], span["last"], span.get("duplicate", False))
 
     async def sequence(self, source: str) -> int | None:
+        """Return the highest sequence number that the log has accepted from a source, or None."""
         response = await self._transport.ask(Request("GET", self._path + "/sequence", parameters(source=source)))
         sequence: int | None = response["sequence"]
         return sequence
@@ -170,6 +188,7 @@ class AsyncLog:
     async def read(
         self, start: Position = "oldest", end: Position = "next", *, skip_trimmed: bool = False
     ) -> AsyncGenerator[LogItem]:
+        """Yield the items from start up to, but not including, end."""
         query = {"from": _position(start), "to": _position(end)}
         while True:
             try:
@@ -189,6 +208,10 @@ class AsyncLog:
     def tail(
         self, start: Position = "oldest", *, skip_trimmed: bool = False, stop: StopEvent | None = None
     ) -> AsyncGenerator[LogItem]:
+        """Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
+
+        The iterator ends within about a second after stop is set, also during an outage.
+        """
         if stop is None:
             return self._tail(_position(start), skip_trimmed, None)
         return self._tail_until(_position(start), skip_trimmed, _PolledFlag(stop))
@@ -221,6 +244,7 @@ class AsyncLog:
         logger.warning("%s", message)
 
     async def info(self) -> dict[str, Any]:
+        """Return the log's offsets, size and retention, and the progress of its cursors and worker groups."""
         return dict(await self._transport.ask(Request("GET", self._path)))
 
     async def set_retention(
@@ -231,6 +255,11 @@ class AsyncLog:
         keep_unread: bool | None = None,
         initial: bool = False,
     ) -> None:
+        """Change the given settings. keep_for is in seconds, and 0 removes a limit.
+
+        With keep_unread, the limits remove only the items that all cursors and worker groups have processed, and an
+        append to a full log raises LogFullError. With initial, only the settings that were never set are changed.
+        """
         limits = {
             "keep_bytes": keep_bytes,
             "keep_for_ms": None if keep_for is None else milliseconds(keep_for),
@@ -240,9 +269,11 @@ class AsyncLog:
         await self._transport.ask(Request("PATCH", self._path + "/retention", parameters(initial=initial), body))
 
     async def trim(self, before: Position) -> None:
+        """Permanently remove the items before a position, including unread items."""
         await self._transport.ask(Request("POST", self._path + "/trim", {"before": _position(before)}))
 
     def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> AsyncCursor:
+        """Return a cursor for an "async with" statement. Network.lock describes wait and lease."""
         return AsyncCursor(self, name, wait, lease)
 
     def workers(
@@ -254,6 +285,15 @@ class AsyncLog:
         stop_at_dead_letter: bool = False,
         skip_trimmed: bool = False,
     ) -> AsyncWorkers:
+        """Return a worker group, whose members share the items. The first take, seek or set_policy creates it.
+
+        Items with the same value in the field order_by, such as "order.account", are processed one at a time and in
+        order. start is the position of a new group, by default the oldest item. With stop_at_dead_letter, which the
+        group stores, the later items of a key wait until its dead letter is retried or purged.
+
+        If the group has lost items, one take or pool raises TrimmedError, and the next one continues with the oldest
+        item. With skip_trimmed, it logs a warning and continues instead.
+        """
         query = parameters(order_by=order_by, start=_position(start), stop_at_dead_letter=stop_at_dead_letter)
         return AsyncWorkers(self, name, query, skip_trimmed)
 
@@ -270,12 +310,18 @@ class AsyncConsumer:
         )
 
     async def info(self) -> dict[str, Any]:
+        """Return the progress, including the offset of the oldest unfinished item and the lag."""
         return dict(await self._transport.ask(Request("GET", self._path)))
 
     async def seek(self, to: Position) -> None:
+        """Continue at a position. Current readers and workers lose their leases."""
         await self._transport.ask(Request("POST", self._path + "/seek", {"to": _position(to)}))
 
     async def delete(self) -> bool:
+        """Delete the stored progress, and return whether there was any.
+
+        Running pools and calls of run raise an Error with the code "not_found". A later call creates the consumer.
+        """
         return bool((await self._transport.ask(Request("DELETE", self._path)))["ok"])
 
 
@@ -291,6 +337,11 @@ class AsyncCursor(AsyncConsumer):
         return self._lease.lost
 
     async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem]:
+        """Yield the items after the latest commit.
+
+        It yields nothing while the lease cannot be renewed, and raises an Error with the code "aborted" if the cursor
+        is lost.
+        """
         holding = self._holding()
         start = holding.position
         while True:
@@ -303,6 +354,7 @@ class AsyncCursor(AsyncConsumer):
                         yield item
 
     async def commit(self, item: LogItem) -> None:
+        """Record that this item and all earlier ones are finished. This waits during outages."""
         holding = self._holding()
         await self._confirm(holding)
         try:
@@ -317,6 +369,21 @@ class AsyncCursor(AsyncConsumer):
     async def run(
         self, handler: Callable[[Batch], object], *, batch_size: int = 1000, stop: StopEvent | None = None
     ) -> None:
+        """Wait for the cursor, call handler with batches of items, and commit each batch, until stop is set.
+
+        Do not use an "async with" statement as well. Items are processed at least once; Batch.step writes their output
+        exactly once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated.
+        If a write overlaps an earlier batch or is too large, the batch is split, unless a step may have an outcome for
+        it. Such a batch keeps its bounds for every batch_size. Any other exception ends run without a commit. So does a
+        reused step, even if handler catches its Error.
+
+        run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
+        lost items, and an Error for an item without a value; seek beyond them to continue.
+
+        After stop is set, handler finishes its batch, and run commits it. Without a quorum, run returns within 3 s, and
+        the batch is delivered again. An asynchronous handler is canceled 25 s after the stop, or at once if the cursor
+        is lost or run is canceled.
+        """
         shutdown = Shutdown(self._transport.cluster.link)
         transport = self._transport.with_shutdown(shutdown)
         existence = Existence()
@@ -406,6 +473,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         self._skip_trimmed, self._existence = skip_trimmed, Existence()
 
     async def take(self, wait: float = 0, lease: float = 30.0) -> AsyncJob | None:
+        """Claim the next job, or return None if no job is ready within wait seconds."""
         try:
             return await super().take(wait, lease)
         except Error as e:
@@ -414,6 +482,10 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
             raise
 
     async def delete(self) -> bool:
+        """Delete the stored progress, and return whether there was any.
+
+        Running pools and calls of run raise an Error with the code "not_found". A later call creates the consumer.
+        """
         self._existence = Existence()
         return await super().delete()
 
@@ -421,10 +493,12 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         self._log._trimmed(loss, self._skip_trimmed)
 
     async def seek(self, to: Position) -> None:
+        """Continue at a position. Current readers and workers lose their leases."""
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})
         await self._transport.ask(Request("POST", self._path + "/seek", query))
 
     async def failed(self) -> AsyncGenerator[dict[str, Any]]:
+        """Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback."""
         query: dict[str, Any] = {}
         while True:
             page = await self._transport.ask(Request("GET", self._path + "/jobs/failed", query))
@@ -435,6 +509,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
             query["after"] = page["next"]
 
     async def retry(self, offset: int) -> bool:
+        """Make a dead letter ready, and return whether it existed."""
         request = Request("POST", self._path + "/jobs/failed/retry", {"offset": str(offset)})
         return bool((await self._transport.ask(request))["value"])
 

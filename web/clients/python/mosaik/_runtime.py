@@ -154,6 +154,7 @@ class AsyncFlag:
         self._flag = flag
 
     def is_set(self) -> bool:
+        """Return whether the flag is set."""
         return self._flag.is_set()
 
     async def wait(self, timeout: float | None = None) -> bool:
