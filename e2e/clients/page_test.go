@@ -37,3 +37,14 @@ func TestJavaScriptPage(t *testing.T) {
 	script.Expect("^left: BTC$")
 	script.Finish()
 }
+
+// The example that the Python page links to serves a fast browser completely, and disconnects a stalled one.
+func TestPushEventsExample(t *testing.T) {
+	t.Parallel()
+	cmd := python.command(t, newStore(t, 1, "").nodes[0].url, "browsers")
+	cmd.Env = append(cmd.Env, "MOSAIK_WEB_TOKEN="+token)
+	check(t, copyFile("../../examples/push_events.py", cmd.Dir))
+	script := proctest.Start(t, cmd)
+	script.Expect("^disconnected after 1000$")
+	script.Finish()
+}

@@ -2,6 +2,7 @@ package examples
 
 import (
 	"os"
+	"os/exec"
 	"regexp"
 	"strconv"
 	"strings"
@@ -191,4 +192,19 @@ func TestJobsAreDone(t *testing.T) {
 	if !regexp.MustCompile(`(?m)^ann did [1-9]\d* jobs$`).MatchString(out) || !strings.HasSuffix(out, "100 of 100 are done\n") {
 		t.Errorf("unexpected output:\n%s", out)
 	}
+}
+
+// The instances of the registry see each other, and the second one leads after the first has stopped.
+func TestRegistry(t *testing.T) {
+	h := newHost(t)
+	server := exec.Command("mosaik", "node", "example registry", "--in-memory", "--members", "1", "--map", "services")
+	server.Env = h.command("").Env
+	proctest.Start(t, server)
+	first := h.start("registry", "a:80")
+	first.Expect("^leading with")
+	second := h.start("registry", "b:80")
+	second.Expect(`^instances: map\[api/a:80:a:80 api/b:80:b:80\]$`)
+	first.Signal(syscall.SIGTERM)
+	first.Finish()
+	second.Expect("^leading with")
 }

@@ -1,138 +1,35 @@
-package collections_test
+package main
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"os"
-	"regexp"
-	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// registry maps keys to addresses.
-type registry = collections.MapClient[string, string]
+const entryLease = 10 * time.Second // the default
 
-// ownKey waits until a key is free, also during outages, and stores the address in it.
-func ownKey(ctx context.Context, r *registry, key, addr string) (*collections.Lease, error) {
-	for {
-		lease, ok, err := r.PutEphemeral(ctx, key, addr)
-		temporary := errors.Is(err, groups.ErrOffline) || errors.Is(err, collections.ErrOutcomeUnknown)
-		if ok || err != nil && !temporary {
-			return lease, err
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-}
-
-// register keeps an instance registered until ctx is done.
-func register(ctx context.Context, r *registry, key, addr string) error {
-	for {
-		lease, err := ownKey(ctx, r, key, addr)
-		if err != nil {
-			return err
-		}
-		select {
-		case <-lease.Done(): // The lease is lost, so register again.
-		case <-ctx.Done():
-			return lease.Release(context.WithoutCancel(ctx))
-		}
-	}
-}
-
-// gracePeriod is how long instances have to register again after an outage of the servers.
-const gracePeriod = 10 * time.Second
-
-// discover calls update with all addresses by key, at the start and after each change. update must not modify the map.
-func discover(ctx context.Context, r *registry, prefix string, update func(map[string]string)) {
-	changes := make(chan collections.Change[string, string])
-	go func() {
-		defer close(changes)
-		for c := range r.WatchPrefix(collections.WithReady(ctx), prefix, 0) {
-			changes <- c
-		}
-	}()
-	live, ready := make(map[string]string), false
-	var reported map[string]string
-	var keepUntil time.Time // No instance is removed from the list before this time.
-	for tick := time.Tick(time.Second / 2); ; {
-		select {
-		case <-tick:
-		case c, open := <-changes:
-			if !open {
-				return
-			}
-			switch c.Kind {
-			case collections.Put:
-				live[c.Key] = c.New
-			case collections.Deleted, collections.Expired:
-				delete(live, c.Key)
-			case collections.Cleared:
-				clear(live)
-			case collections.Reset:
-				clear(live)
-				ready = false
-			case collections.Ready:
-				ready = true
-			}
-		}
-		if reported != nil && (!ready || !r.Connection().Online) {
-			keepUntil = time.Now().Add(gracePeriod)
-		}
-		if !ready {
-			continue
-		}
-		list := make(map[string]string)
-		if time.Now().Before(keepUntil) {
-			maps.Copy(list, reported)
-		}
-		maps.Copy(list, live)
-		if reported == nil || !maps.Equal(list, reported) {
-			reported = list
-			update(list)
-		}
-	}
-}
-
-// campaign waits until this process is the leader, and calls lead. It cancels lead's context if the lease is lost.
-func campaign(ctx context.Context, r *registry, addr string, lead func(ctx context.Context, token uint64)) error {
-	lease, err := ownKey(ctx, r, "leader", addr)
+func must[T any](v T, err error) T {
 	if err != nil {
-		return err
+		panic(err)
 	}
-	term, cancel := context.WithCancel(ctx)
-	go func() {
-		<-lease.Done()
-		cancel()
-	}()
-	lead(term, lease.Token())
-	return lease.Release(context.WithoutCancel(ctx))
+	return v
 }
 
-func TestManualShowsEtcdRecipes(t *testing.T) {
-	t.Parallel()
-	source := string(must(os.ReadFile("etcd_test.go")))
-	recipes := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile("../docs/start/etcd.md"))), -1)
-	if len(recipes) != 2 {
-		t.Fatalf("found %d recipes", len(recipes))
-	}
-	for _, recipe := range recipes {
-		if !strings.Contains(source, recipe[1]) {
-			t.Errorf("docs/start/etcd.md has untested code:\n%s", recipe[1])
-		}
-	}
+// withSim runs a test on a simulated network of n nodes that have found each other.
+func withSim(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, n)
+		net.DiscoverAll(t.Context())
+		test(t, net)
+	})
 }
 
 // withRegistry runs a test with a client on each of three nodes. Node 0 is the only member.
@@ -167,7 +64,9 @@ func TestRegistryRecipe(t *testing.T) {
 		await("map[api/1:host1 api/2:host2]")
 		time.Sleep(time.Second) // The owner receives its lease.
 		stop()
-		checkNoError(t, errors.Join(<-ended, <-ended, <-ended))
+		if err := errors.Join(<-ended, <-ended, <-ended); err != nil {
+			t.Fatal(err)
+		}
 		await("map[]")
 	})
 }
@@ -247,7 +146,9 @@ func TestRegistryRecipeBridgesOutage(t *testing.T) {
 				for len(lists) > 0 {
 					got = append(got, <-lists)
 				}
-				expect(t, "[api/3 db/0 api/2]")(got)
+				if want := "[api/3 db/0 api/2]"; fmt.Sprint(got) != want {
+					t.Errorf("got %v, want %s", got, want)
+				}
 			})
 		})
 	}
