@@ -10,6 +10,8 @@ import {
   type Network,
   type Queue,
 } from "mosaik-client";
+// @ts-expect-error The package does not export its internal types.
+import type { Lane } from "mosaik-client";
 
 const net = connect(["http://127.0.0.1:1", "http://127.0.0.1:2"], { timeout: 1000 });
 const queue: Queue = net.queue("mails");
