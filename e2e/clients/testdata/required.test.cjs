@@ -22,3 +22,13 @@ test("reads a token file and a value, also with fake timers", async () => {
     server.closeAllConnections();
   }
 }, 60_000);
+
+test("the bundler has renamed no export", () => {
+  for (const [name, value] of Object.entries(require("mosaik-client"))) expect(value.name).toBe(name);
+});
+
+test("an export can be replaced", () => {
+  const client = require("mosaik-client");
+  jest.spyOn(client, "connect").mockReturnValue("mock");
+  expect(client.connect()).toBe("mock");
+});

@@ -3,21 +3,6 @@
 import { checkReturned, checkStep, failureText, handlerProblem } from "./handlers.mjs";
 
 /**
- * Return the source of the program. In the single file, each expression that is marked with "embed" is a string literal,
- * because bundlers and coverage tools rewrite functions to call helpers that a child does not have.
- */
-export const childProgram = () =>
-  [
-    /* embed */ String(checkReturned),
-    /* embed */ String(checkStep),
-    /* embed */ String(failureText),
-    /* embed */ String(handlerProblem),
-    /* embed */ String(killDescendants),
-    /* embed */ String(runChild),
-    "runChild(process, require, (url) => import(url));",
-  ].join("\n");
-
-/**
  * On Linux, kill the descendants of a session leader and the other members of their sessions. A process that has left the
  * leader's process group is spared with its descendants, unless it started after the given point.
  * @param {any} process @param {any} fs @param {number} leader
@@ -62,7 +47,7 @@ export function killDescendants(process, fs, leader, [sinceTick, sincePid]) {
  * processes.mjs describes the messages.
  * @param {any} process @param {(name: string) => any} require @param {(url: string) => Promise<any>} load
  */
-function runChild(process, require, load) {
+export function runChild(process, require, load) {
   const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive
   process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.
   const sendToParent = process.send.bind(process);

@@ -74,6 +74,12 @@ import { StepTransport, PoolTransport, Transport } from "./transport.mjs";
 const itemWait = 2000;
 
 /**
+ * Create a Log from within the class. esbuild would rename the class to _Log if it referred to itself.
+ * @param {Transport} transport @param {string} name @returns {Log}
+ */
+const newLog = (transport, name) => new Log(transport, name);
+
+/**
  * A durable, append-only log.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
  * @template {[any]} [Bound=[any]] must be omitted; see Queue
@@ -94,7 +100,7 @@ export class Log {
    * @param {StepQuery} query @param {StepUses} steps @returns {Log<T>}
    */
   _forStep(query, steps) {
-    return new Log(new StepTransport(this.#transport.cluster, query, steps), this.name);
+    return newLog(new StepTransport(this.#transport.cluster, query, steps), this.name);
   }
 
   /** Append an item. @param {T} value @param {AppendOptions} [options] */

@@ -6,7 +6,8 @@
 // The child reports an uncaught exception with {uncaught}, and the parent ends a healthy child with {exit}. Handlers can use
 // the same channel, so each message is wrapped in {mosaikParent} or {mosaikChild}, depending on its sender.
 
-import { childProgram, killDescendants } from "./child.mjs";
+import { killDescendants } from "./child.mjs";
+import { childProgram } from "./childprogram.mjs";
 import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { builtin } from "./platform.mjs";
 import { onAbort } from "./signals.mjs";
@@ -31,7 +32,7 @@ class HandlerProcess {
 
   constructor() {
     const { execPath, execArgv, platform } = /** @type {any} */ (globalThis).process;
-    const program = `(() => {${childProgram()}})()`;
+    const program = `(() => {${childProgram}})()`;
     this.#child = builtin("child_process").spawn(execPath, [...inheritedFlags(execArgv), "-e", program], {
       stdio: ["ignore", "inherit", "inherit", "ipc", "pipe"],
       serialization: "advanced",

@@ -7,21 +7,19 @@ import (
 	"testing/fstest"
 )
 
-func TestSingleFilesAreCurrent(t *testing.T) {
-	for _, l := range languages {
-		want, err := l.bundle(os.DirFS("../../clients"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := os.ReadFile("../../clients/" + l.output); err != nil || string(got) != want {
-			t.Errorf("web/clients/%s differs from its sources (%v): run go generate ./web", l.output, err)
-		}
+func TestSingleFileIsCurrent(t *testing.T) {
+	want, err := bundle(os.DirFS("../../clients"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile("../../clients/mosaik.py"); err != nil || string(got) != want {
+		t.Errorf("web/clients/mosaik.py differs from its sources (%v): run go generate ./web", err)
 	}
 }
 
 // In Python, the second declaration would silently replace the first.
 func TestDuplicateNameIsRejected(t *testing.T) {
-	_, err := languages[0].bundle(fstest.MapFS{
+	_, err := bundle(fstest.MapFS{
 		"python/mosaik/__init__.py": {Data: []byte("from ._a import f\nfrom ._b import g\n")},
 		"python/mosaik/_a.py":       {Data: []byte("_LIMIT = 1\n")},
 		"python/mosaik/_b.py":       {Data: []byte("def _LIMIT[T](x: T) -> T: ...\n")},
@@ -40,7 +38,7 @@ func TestImportCycleIsRejected(t *testing.T) {
 		"from mosaik._a import f\n":                  "unsupported import",
 		"import mosaik._a\n":                         "unsupported import",
 	} {
-		_, err := languages[0].bundle(fstest.MapFS{
+		_, err := bundle(fstest.MapFS{
 			"python/mosaik/__init__.py": {Data: []byte("from ._a import f\n")},
 			"python/mosaik/_a.py":       {Data: []byte("from ._b import g\n")},
 			"python/mosaik/_b.py":       {Data: []byte(source)},
