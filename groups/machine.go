@@ -44,7 +44,7 @@ type BatchApplier[C, R any] interface {
 //
 // The method may also be declared as FlushState() error. Such a state machine does not implement this interface, but the group
 // treats it as a StateFlusher. The group does not call a method with any other signature, or one with a pointer receiver if
-// newMachine returns a value. [Join] logs a warning in these cases.
+// newMachine returns a value. [Join] fails in these cases.
 type StateFlusher interface {
 	// FlushState ends a run of calls of Apply or ApplyBatch. The group calls it before any result, query or snapshot can see
 	// the commands of the run, and never concurrently with Apply or Query. It is not called after Restore.
