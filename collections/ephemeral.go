@@ -14,8 +14,7 @@ import (
 // the previous owner has noticed, or until that lease has expired.
 //
 // After [ErrOutcomeUnknown], the entry may exist, but it is never renewed and is released in the background. The encoded key is
-// limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency keys. It gives
-// the map format 7; see docs/reference/compatibility.md.
+// limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency keys.
 //
 // See docs/guide/locks.md for the manual.
 func (m *Map[K, V]) PutEphemeral(ctx context.Context, key K, value V) (lease *Lease, ok bool, err error) {
@@ -40,7 +39,7 @@ func (m *Map[K, V]) PutLeased(ctx context.Context, key K, value V, lease time.Du
 // fencing token stay the same, and watchers receive one [Put]. If the lease has ended or was detached, the error wraps [ErrLost].
 // After [ErrOutcomeUnknown], the entry has either value, and the call can be repeated.
 //
-// The call ignores steps and idempotency keys. It gives the map format 8; see docs/reference/compatibility.md.
+// The call ignores steps and idempotency keys.
 func (m *Map[K, V]) UpdateEphemeral(ctx context.Context, lease *Lease, value V) error {
 	return m.ephemeral.UpdateEphemeral(ctx, lease.held, &value)
 }
