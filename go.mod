@@ -9,7 +9,7 @@ require (
 	github.com/cockroachdb/datadriven v1.0.3 // tests: scripted tests of the consensus engine; the raft library uses it too
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the durable log store, only in groups/logstore/pebble: synced batches, checksums, range deletes that free space
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // ES256K in tickets/jwt; libp2p uses it too
-	github.com/dustin/go-humanize v1.1.0 // sizes such as 512MiB in flags and in the environment
+	github.com/dustin/go-humanize v1.1.0 // sizes such as 512MiB, plurals and thousands separators
 	github.com/fxamacker/cbor/v2 v2.10.0 // codec.CBOR: deterministic encoding, and limits against hostile input
 	github.com/golang-jwt/jwt/v5 v5.5.0 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
 	github.com/google/nftables v0.3.0 // tests: NAT routers in internal/testutil/netlab, without depending on the nft program

@@ -3,36 +3,25 @@ package humanize
 
 import (
 	"fmt"
-	"strconv"
+	"math/big"
 	"strings"
 	"time"
+
+	gohumanize "github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 )
 
 // Count formats a number with the singular or plural of a noun: "1 member", "12,345 commands".
 func Count[N ~int | ~int64 | ~uint64](n N, noun string) string {
-	if n != 1 {
-		stem, y := strings.CutSuffix(noun, "y")
-		if y && !strings.ContainsAny(stem[len(stem)-1:], "aeiou") {
-			noun = stem + "ies"
-		} else {
-			noun += "s"
-		}
-	}
-	return Number(n) + " " + noun
+	return Number(n) + " " + english.PluralWord(int(min(uint64(n), 2)), noun, "")
 }
 
 // Number formats a number with thousands separators.
 func Number[N ~int | ~int64 | ~uint64](n N) string {
-	s, sign := strconv.FormatInt(int64(n), 10), ""
-	if n > 0 {
-		s = strconv.FormatUint(uint64(n), 10)
-	} else if n < 0 {
-		s, sign = s[1:], "-"
+	if n < 0 {
+		return gohumanize.Comma(int64(n))
 	}
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return sign + s
+	return gohumanize.BigComma(new(big.Int).SetUint64(uint64(n)))
 }
 
 // Timestamp formats a time in UTC, because the reader may be in another time zone: "2030-01-02 15:04:05 UTC". The web
