@@ -23,11 +23,14 @@ type lockRejections struct {
 
 // recordLockRejection counts a batch if it is the failed last attempt of a waiter: a Grant, and the command that removes its turn.
 func (c *member) recordLockRejection(batch []replica.Command, results []*exchange.Reply) {
-	if len(results) != 2 || !batch[0].WaitsForGrant() || batch[1].Turn != batch[0].Turn || results[0].Problem != replica.MustWait {
+	isLastAttempt := len(results) == 2 && batch[0].WaitsForGrant() && batch[1].Turn == batch[0].Turn
+	if !isLastAttempt || results[0].Problem != replica.MustWait {
 		return
 	}
-	if ahead, held := c.waitStatus(batch[0]); held <= 0 && ahead.First != 0 && replica.TurnAge(ahead.First, int64(ahead.LastGrant)) <= 0 {
-		return // the key has not been granted since the first waiter arrived, so that waiter has probably crashed
+	ahead, held := c.waitStatus(batch[0])
+	firstWaiterIsStuck := held <= 0 && ahead.First != 0 && replica.TurnAge(ahead.First, int64(ahead.LastGrant)) <= 0
+	if firstWaiterIsStuck {
+		return // the key has not been granted since that waiter arrived, so it has probably crashed
 	}
 	r := &c.instance.metrics.lockRejections
 	r.lastKey.Store(new(c.KeyText(string(batch[0].Do[0].Key))))

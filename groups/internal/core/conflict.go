@@ -242,7 +242,7 @@ func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cf
 // mayAbsorb reports whether this history may absorb a peer's history.
 func (c *conflictDetector) mayAbsorb(p *peer) bool {
 	// The rank of a service depends on whether it has writes, and it knows that only after it has applied its commands.
-	rankUnknown := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.isUnused()
+	rankUnknown := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.holdsNoData()
 	allowed := c.orderedToKeep(c.historyID, p.hello.HistoryID) || !c.needsOrder(p) || c.r.merger.peerWrites(p) == wire.NoWrites
 	return allowed && !c.vetoed() && !c.isDeleted(p.hello) && !rankUnknown
 }
@@ -307,8 +307,8 @@ func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	}
 	// A rival that sees this flag too early, as during a replay, only waits for this history to freeze.
 	if c.protected() && !c.r.merger.hasAppliedWrites() {
-		m.Condition |= wire.Unused
-		c.announcedUnused = true
+		m.Condition |= wire.ProtectsNothing
+		c.announcedEmpty = true
 	}
 }
 

@@ -58,7 +58,7 @@ type membership struct {
 	outnumbered        bool          // see updateOutnumbered
 	regrown            bool          // enough members have been present since the start of the history
 	writeScans         []writeScan   // see merger.hasWritesAfter
-	announcedUnused    bool          // a peer may have a hello with the flag Unused
+	announcedEmpty     bool          // a peer may have a hello with the flag ProtectsNothing
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
 	dissolution        *dissolution  // nil unless the history has merged into another
 

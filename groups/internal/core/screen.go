@@ -36,7 +36,7 @@ type replayScreen struct {
 // protectsWrites reports whether the commands of a peer's history must not change what this history has written.
 func (mg *merger) protectsWrites(p *peer) bool {
 	// A node that ran alone has not seen the data of a service.
-	meetsStranger := wire.CommonPrefix(&mg.ancestry, helloAncestry(p.hello)) == 0 && mg.r.conflicts.protected() && !mg.isUnused()
+	meetsStranger := wire.CommonPrefix(&mg.ancestry, helloAncestry(p.hello)) == 0 && mg.r.conflicts.protected() && !mg.holdsNoData()
 	return mg.separatedByRecovery(p.hello) || meetsStranger || mg.r.conflicts.needsOrder(p)
 }
 

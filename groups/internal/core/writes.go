@@ -54,8 +54,8 @@ func (mg *merger) hasAppliedWrites() bool {
 // hasAppliedAll reports whether this member knows the effects of all commands that it knows to be committed.
 func (mg *merger) hasAppliedAll() bool { return mg.effectsKnown() && !mg.replaying() }
 
-// isUnused reports whether this history is known to hold no data. A new service must not discard the history that it is about to join.
-func (mg *merger) isUnused() bool { return !mg.hasAppliedWrites() && mg.hasAppliedAll() }
+// holdsNoData reports whether this history is known to hold no data. A new service must not discard the history that it is about to join.
+func (mg *merger) holdsNoData() bool { return !mg.hasAppliedWrites() && mg.hasAppliedAll() }
 
 // ownWrites returns wire.HasWrites if this history may have writes that the history of a peer lacks, wire.NoWrites if it has none, and
 // zero if this member cannot tell yet.
@@ -112,7 +112,7 @@ func (mg *merger) peerWrites(p *peer) wire.Condition {
 	switch h := p.hello; {
 	case p.announces(wire.KeepsApart):
 		return h.Condition & (wire.HasWrites | wire.NoWrites)
-	case p.announces(wire.Unused) || (h.Commands == 0 && len(h.Parents) == 0): // v0.14 tells no more
+	case p.announces(wire.ProtectsNothing) || (h.Commands == 0 && len(h.Parents) == 0): // v0.14 tells no more
 		return wire.NoWrites
 	default:
 		return wire.HasWrites

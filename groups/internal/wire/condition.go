@@ -57,7 +57,7 @@ const (
 // The flags for merges with a service.
 const (
 	PrefersProtected Condition = 1 << (44 + iota) // in the sender's merges, a Protected history wins against an unrelated one that is not
-	Unused                                        // the sender's history is Protected, but has applied no writes yet, so it has no such priority
+	ProtectsNothing                               // the sender's history is Protected, but has applied no writes yet, so it has no such priority
 )
 
 // The flags for conflicts and old copies. v0.14 sets none of them.
