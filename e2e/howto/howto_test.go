@@ -41,6 +41,13 @@ func TestPages(t *testing.T) {
 		t.Parallel()
 		testUnits(t, bin)
 	})
+	t.Run("README", func(t *testing.T) {
+		t.Parallel()
+		steps := parseSteps(string(must(os.ReadFile(filepath.Join(build.Root(), "README.md")))))
+		last := &steps[len(steps)-1] // It runs until it is interrupted.
+		last.command, last.output = "grep -m1 -x 'home 2' <("+last.command+" 2>>.log </dev/null)", []string{"home 2"}
+		runSteps(t, bin, steps, nil)
+	})
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
@@ -106,7 +113,7 @@ func buildPrograms(t *testing.T) string {
 		os.Symlink(self, filepath.Join(bin, "curl")), // see TestMain
 		os.WriteFile(filepath.Join(bin, "scp"), []byte(scpScript), 0o755),
 		os.WriteFile(filepath.Join(bin, "nginx"), []byte(nginxScript), 0o755),
-		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theater", "./examples/shop"),
+		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theater", "./examples/shop", "./examples/visits"),
 		build.Programs(filepath.Join(bin, "pricebook2"), changedPricebook(t), "./examples/pricebook"))
 	if err != nil {
 		t.Fatal(err)
