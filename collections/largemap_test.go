@@ -21,7 +21,7 @@ func identityPairs(n int) func(yield func(int, int) bool) {
 	}
 }
 
-// TestMillionEntries measures the figures in docs/reference/performance.md for a map with a million entries: the memory per
+// TestMillionEntries measures the figures in bench/README.md for a map with a million entries: the memory per
 // entry, and the time for a new reader to catch up.
 func TestMillionEntries(t *testing.T) {
 	tier.Need(t, tier.Long, "it takes half a minute")

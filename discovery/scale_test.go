@@ -20,7 +20,7 @@ import (
 )
 
 // Nodes that start together with one seed address converge within five seconds. The test runs 100 nodes, or the number
-// in MOSAIK_NODES. docs/reference/performance.md has the figures that it logs for 1,000 nodes.
+// in MOSAIK_NODES. bench/README.md has the figures that it logs for 1,000 nodes.
 func TestManyNodesConvergeFromOneSeed(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()

@@ -1,9 +1,10 @@
-// Chart draws the ratios at the top of the manual's performance page from the results in the tables of that page:
+// Chart draws the ratios at the top of the manual's performance page from the tables of that page and of bench/README.md:
 //
 //	cd bench && go run ./chart
 package main
 
 import (
+	"errors"
 	"fmt"
 	"html"
 	"log"
@@ -14,8 +15,9 @@ import (
 
 // The paths are relative to the directory bench.
 const (
-	pagePath  = "../docs/reference/performance.md"
-	chartPath = "../docs/pictures/ratios.svg"
+	pagePath   = "../docs/reference/performance.md"
+	readmePath = "README.md"
+	chartPath  = "../docs/pictures/ratios.svg"
 )
 
 func main() {
@@ -25,12 +27,19 @@ func main() {
 	}
 }
 
-func run() error {
+// readResults returns the text of both pages with results.
+func readResults() (string, error) {
 	page, err := os.ReadFile(pagePath)
+	readme, readmeErr := os.ReadFile(readmePath)
+	return string(page) + string(readme), errors.Join(err, readmeErr)
+}
+
+func run() error {
+	page, err := readResults()
 	if err != nil {
 		return err
 	}
-	chart, err := draw(string(page))
+	chart, err := draw(page)
 	if err != nil {
 		return err
 	}

@@ -7,11 +7,11 @@ import (
 
 func TestChartIsCurrent(t *testing.T) {
 	t.Chdir("..")
-	page, err := os.ReadFile(pagePath)
+	page, err := readResults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := draw(string(page))
+	want, err := draw(page)
 	if err != nil {
 		t.Fatal(err)
 	}

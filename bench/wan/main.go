@@ -8,6 +8,17 @@
 // for its buffers. Each node is a process. All systems except plain TCP use TLS, and sync a write on a quorum; TMPDIR
 // selects the disk. The source file of each system gives its settings.
 //
+// The rows are defined as follows:
+//   - Writes and reads are medians of nine sequential calls with 64 bytes, in the process of one of three voters.
+//   - Failover is the time from disconnecting the leader's site until the first successful write at another site. It
+//     varies between rounds, because election timeouts are random.
+//   - Streams and replays send 1 KiB items from one server to a client at another site, and are measured after a warm-
+//     up. NATS uses its core for the stream, and JetStream for the replay. The stream then continues beside 100 echo
+//     calls per second, which share its connection only in mosaik. A new client needs about 20 round trips to connect
+//     and to reach that rate, so a short transfer is slower.
+//   - Workers and cursors have handlers that do nothing. Each worker takes one item at a time, and a cursor waits for
+//     the acknowledgement of each batch. NATS uses durable pull consumers, and does not sync their state.
+//
 // In the "early commit" rows, mosaik uses collections.WithEarlyCommit, and the other systems are unchanged.
 package main
 

@@ -1,3 +1,3 @@
 // Package scale measures large states, many groups, the bytes written to disk, and the cost of one write between processes.
-// docs/reference/performance.md has the commands and the results.
+// bench/README.md has the commands and the results.
 package scale
