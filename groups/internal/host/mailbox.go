@@ -149,10 +149,10 @@ type batch struct {
 	snapshots  []transfer.Event
 	requests   []*core.Request
 	listed     []id.PeerID
-	relist     bool       // whether listed is set
 	persisted  uint64     // sequence number of the last durable log batch; zero if unchanged
 	persistErr error      // reason why later log batches will not become durable
 	disk       *core.Disk // nil if unchanged
+	relist     bool       // whether listed is set
 	purge      bool
 	tick       bool
 	wake       bool      // flush the engine, because of its deadline or the applier's progress

@@ -71,14 +71,14 @@ func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *
 // requestedPolicy holds the parts of the policy that this member was started with or has configured since.
 type requestedPolicy struct {
 	mu     sync.Mutex
-	update core.PolicyUpdate
+	update *core.PolicyUpdate // replaced and never modified, because it first points into the GroupConfig
 }
 
 // record records a successful update, which supersedes the policy that this member was started with.
 func (r *requestedPolicy) record(w core.PolicyUpdate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.update = core.PolicyUpdate{Parts: r.update.Parts | w.Parts, Policy: w.ApplyTo(r.update.Policy)}
+	r.update = &core.PolicyUpdate{Parts: r.update.Parts | w.Parts, Policy: w.ApplyTo(r.update.Policy)}
 }
 
 // diff returns the parts in which the group's policy differs from the policy that this member requested, and a
@@ -231,4 +231,4 @@ func (g *Group) Fence(ctx context.Context) error {
 }
 
 // Unjoined reports whether the log held no history of the group when this node joined.
-func (g *Group) Unjoined() bool { return g.unjoined }
+func (g *Group) Unjoined() bool { return g.store.unjoined }

@@ -67,6 +67,7 @@ type groupStore struct {
 	storedAs id.ID        // ID of the group in the store
 	former   []Former     // earlier IDs of the group
 	keeper   *storeKeeper // nil unless the store is durable
+	unjoined bool         // the log held no history when the node joined
 
 	upkeep upkeep
 	damage damage

@@ -126,8 +126,8 @@ func (t *ticker) tickWaiting(turn, budget int) {
 // happens exactly once.
 type tickGate struct {
 	g             *Group
-	unjoined      atomic.Bool  // the latest status has RoleUnjoined
 	settlingUntil atomic.Int64 // a time.Duration; see settlingTimeout
+	unjoined      atomic.Bool  // the latest status has RoleUnjoined
 	waiting       atomic.Bool  // the group is in ticker.waiting
 }
 
