@@ -70,7 +70,7 @@
 //	policy.go, types.go         replicated settings and predecessors; command types
 //	snapshots.go                the connection to package transfer
 //	compare.go                  comparisons of states; compare_report.go has their messages
-//	storage.go, note.go         the log and the group's note in the store
+//	storage.go, note.go         the log and the group's note in the store; scratch.go has its temporary files
 //	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes
 //	unjoined.go                 how the status and backups report those groups
 //	nameclash.go, normalize.go  groups with similar names and different IDs

@@ -128,12 +128,9 @@ func (g *Group) recordDrops(n *core.Event, saved string) {
 
 // storeDropReport writes the latest report to a durable store. It blocks on the disk.
 func (g *Group) storeDropReport() {
-	g.store.noteMu.Lock()
-	defer g.store.noteMu.Unlock()
-	note, err := json.Marshal(g.metrics.drops.Load())
-	if err == nil {
-		err = saveNote(g.cfg.Storage, dropReportKey(g.store.storedAs), note)
-	}
+	err := g.store.saveLatest(dropReportKey(g.store.storedAs), func() ([]byte, error) {
+		return json.Marshal(g.metrics.drops.Load())
+	})
 	if err != nil {
 		g.log.Info("cannot write the number of dropped writes to the store", "err", err)
 	}

@@ -200,8 +200,8 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 
 // orphanNote describes the stored groups that this node has not joined within orphanDelay.
 func (gs *groupStore) orphanNote() string {
-	others, delayPassed := gs.g.svc.stores.orphans(gs.g.cfg.Storage)
-	mayStillJoin := !delayPassed || gs.g.svc.node.OpeningStored.Load()
+	others, delayPassed := gs.svc.stores.orphans(gs.cfg.Storage)
+	mayStillJoin := !delayPassed || gs.svc.node.OpeningStored.Load()
 	if len(others) == 0 || mayStillJoin {
 		return ""
 	}

@@ -38,7 +38,7 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 					t.Errorf("join %d: %+v, %v", i, x, err)
 				}
 			}
-			gs := &groupStore{g: &Group{svc: s, cfg: GroupConfig{Storage: store}}}
+			gs := &groupStore{svc: s, cfg: &GroupConfig{Storage: store}}
 			if text := gs.orphanNote(); text != "" {
 				t.Errorf("note before the delay: %q", text)
 			}

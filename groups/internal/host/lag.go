@@ -12,7 +12,7 @@ func (g *Group) lagNote(s *State) string {
 	const prefix = "not ready: this member is seconds behind its peers, because "
 	switch s.Lag {
 	case core.LagDisk:
-		return prefix + describeSlowDisk(g.syncLatency())
+		return prefix + describeSlowDisk(g.store.syncLatency())
 	case core.LagApply:
 		return prefix + "Apply of its state machine is slow or blocked"
 	case core.LagLink:
@@ -41,12 +41,12 @@ func (l *loop) reportLag(before, after *State) {
 }
 
 // syncLatency returns the duration of the slowest recent write to the local disk, or zero if the disk is fast.
-func (g *Group) syncLatency() time.Duration {
-	if !g.cfg.Engine.Durable {
+func (gs *groupStore) syncLatency() time.Duration {
+	if !gs.cfg.Engine.Durable {
 		return 0
 	}
-	return g.svc.syncs.Latency(g.svc.now())
+	return gs.svc.syncs.Latency(gs.svc.now())
 }
 
 // SyncDelay estimates how long a local command waits for the disks of a quorum and of this member.
-func (g *Group) SyncDelay() time.Duration { return max(g.State().QuorumSync, g.syncLatency()) }
+func (g *Group) SyncDelay() time.Duration { return max(g.State().QuorumSync, g.store.syncLatency()) }

@@ -35,10 +35,10 @@ func forgetLastBackup(store logstore.Store, storedAs id.ID) error {
 func (g *Group) RecordBackup(at time.Time) {
 	g.metrics.lastBackup.Set(at.Unix())
 	g.svc.background(func() {
-		g.store.noteMu.Lock()
-		defer g.store.noteMu.Unlock()
-		note := binary.BigEndian.AppendUint64(nil, uint64(g.metrics.lastBackup.Get()))
-		if err := saveNote(g.cfg.Storage, lastBackupKey(g.store.storedAs), note); err != nil {
+		err := g.store.saveLatest(lastBackupKey(g.store.storedAs), func() ([]byte, error) {
+			return binary.BigEndian.AppendUint64(nil, uint64(g.metrics.lastBackup.Get())), nil
+		})
+		if err != nil {
 			g.log.Info("cannot write the time of the backup to the store", "err", err)
 		}
 	})

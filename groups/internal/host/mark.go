@@ -12,9 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
-	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
@@ -163,7 +161,7 @@ func (m *mark) outliveGroup() {
 	case !g.cfg.PlainViews: // the application may free what the view refers to as soon as Close returns
 		err = errClosedEarly
 	case m.parts != nil:
-		if detached, err = m.parts.Detach(g.keepParts); err != nil {
+		if detached, err = m.parts.Detach(g.store.keepParts); err != nil {
 			err = fmt.Errorf("%w: %w", errClosedEarly, err)
 		}
 	}
@@ -187,28 +185,12 @@ func (m *mark) loseIfPending() bool {
 	return pending
 }
 
-// keepParts returns temporary files with stored parts of the group.
-func (g *Group) keepParts(refs []snap.PartRef) (logstore.Scratch, error) {
-	scratch, err := g.newScratch()
-	if err != nil {
-		return nil, err
-	}
-	for _, ref := range refs {
-		// The backup reports a missing part as damaged when it gets there, or skips it.
-		if err := scratch.KeepPart(g.store.storedAs, ref.Hash); err != nil && !errors.Is(err, logstore.ErrNoImage) {
-			g.closeScratch(scratch)
-			return nil, err
-		}
-	}
-	return scratch, nil
-}
-
 // loseLocked releases the view and the detached parts, or prevents the applier from taking the view.
 func (m *mark) loseLocked(cause error) {
 	m.lost = cause
 	m.retireViewLocked(cause)
 	if m.detached != nil {
-		m.group.closeScratch(m.detached)
+		m.group.store.closeScratch(m.detached)
 		m.detached = nil
 	}
 }

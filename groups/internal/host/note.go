@@ -84,12 +84,24 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 	return nil
 }
 
+// saveLatest writes the result of encode as the note with the given key, and blocks on the disk. It calls encode only
+// after the previous write has finished, so that an older value cannot overwrite a newer one.
+func (gs *groupStore) saveLatest(key id.ID, encode func() ([]byte, error)) error {
+	gs.noteMu.Lock()
+	defer gs.noteMu.Unlock()
+	note, err := encode()
+	if err != nil {
+		return err
+	}
+	return saveNote(gs.cfg.Storage, key, note)
+}
+
 // updateNote stores the group's name and ID if they differ from the stored note.
 func (gs *groupStore) updateNote(was Note) {
-	now := Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID, Online: was.Online && was.ID == gs.g.cfg.ID, TimeBehind: was.TimeBehind, Provisional: was.Provisional}
+	now := Note{Name: gs.cfg.Name, ID: gs.cfg.ID, Online: was.Online && was.ID == gs.cfg.ID, TimeBehind: was.TimeBehind, Provisional: was.Provisional}
 	now.Replaced = was.Replaced
 	gs.note.Store(&now)
-	gs.idChanged.Store(gs.storedAs != gs.g.cfg.ID && !now.Online)
+	gs.idChanged.Store(gs.storedAs != gs.cfg.ID && !now.Online)
 	if now != was {
 		gs.writeNoteAsync(now)
 	}
@@ -100,7 +112,7 @@ func (gs *groupStore) currentNote() Note {
 	if n := gs.note.Load(); n != nil {
 		return *n
 	}
-	return Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID}
+	return Note{Name: gs.cfg.Name, ID: gs.cfg.ID}
 }
 
 // writeNoteAsync writes the note in the background, because the disk may be slow.
@@ -110,12 +122,13 @@ func (gs *groupStore) writeNoteAsync(n Note) {
 	if queued {
 		return
 	}
-	gs.g.svc.background(func() {
-		gs.noteMu.Lock()
-		defer gs.noteMu.Unlock()
-		gs.noteDirty.Store(false)
-		if err := WriteNote(gs.g.cfg.Storage, gs.storedAs, *gs.note.Load()); err != nil {
-			gs.g.log.Info("cannot write the group's note to the store", "err", err)
+	gs.svc.background(func() {
+		err := gs.saveLatest(gs.storedAs, func() ([]byte, error) {
+			gs.noteDirty.Store(false)
+			return gs.note.Load().encode(), nil
+		})
+		if err != nil {
+			gs.logger.Info("cannot write the group's note to the store", "err", err)
 		}
 	})
 }

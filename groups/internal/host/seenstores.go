@@ -39,18 +39,18 @@ func forgetSeenStores(store logstore.Store, storedAs id.ID) error {
 
 // writeSeenAsync writes the list in the background. A list that still waits for the disk is replaced.
 func (gs *groupStore) writeSeenAsync(seen []core.SeenStore) {
-	if !gs.g.cfg.Engine.Durable || gs.unwrittenSeen.Swap(&seen) != nil {
+	if !gs.cfg.Engine.Durable || gs.unwrittenSeen.Swap(&seen) != nil {
 		return
 	}
-	gs.g.svc.background(func() {
+	gs.svc.background(func() {
 		for done := false; !done; {
 			latest := gs.unwrittenSeen.Load()
 			note, err := json.Marshal(latest)
 			if err == nil {
-				err = saveNote(gs.g.cfg.Storage, seenStoresKey(gs.storedAs), note)
+				err = saveNote(gs.cfg.Storage, seenStoresKey(gs.storedAs), note)
 			}
 			if err != nil {
-				gs.g.log.Info("cannot write the progress of the other members to the store", "err", err)
+				gs.logger.Info("cannot write the progress of the other members to the store", "err", err)
 			}
 			done = gs.unwrittenSeen.CompareAndSwap(latest, nil)
 		}

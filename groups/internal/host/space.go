@@ -25,10 +25,10 @@ const spacePollInterval = 20 * time.Millisecond
 // Full reports whether commands that add data must not be sent, because the disk or the memory of this member is full, or because
 // too few voters have space. A single other member that is full does not stop the group.
 func (g *Group) Full() bool {
-	return g.diskFull() || g.svc.node.Memory.Full() || g.State().QuorumFull
+	return g.store.diskFull() || g.svc.node.Memory.Full() || g.State().QuorumFull
 }
 
-func (g *Group) diskFull() bool { return g.store.keeper != nil && g.store.keeper.space().Full }
+func (gs *groupStore) diskFull() bool { return gs.keeper != nil && gs.keeper.space().Full }
 
 // AwaitSpace admits or rejects a call that adds data. It waits until a memory has been full for [memory.Grace], because most such
 // shortages end earlier, and longer while a backup is moving its states to the disk.
@@ -51,7 +51,7 @@ func (g *Group) AwaitSpace(ctx context.Context) (failure core.Failure, cause err
 func (g *Group) shortage() (failure core.Failure, since time.Time, cause error) {
 	n, s := g.svc.node, g.State()
 	switch local := n.Memory.FullSince(); {
-	case g.diskFull():
+	case g.store.diskFull():
 		return FailedDiskFull, since, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), describeSpace(g.store.keeper.space()))
 	case local != nil:
 		return FailedMemoryFull, *local, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), n.DescribeFullMemory())

@@ -23,23 +23,6 @@ const (
 	spillRetryInterval = 5 * time.Second // after a failure, such as a lack of space
 )
 
-var errNoScratch = errors.New("the group's store cannot hold temporary files")
-
-// newScratch returns an empty set of temporary files in the group's store.
-func (g *Group) newScratch() (logstore.Scratch, error) {
-	if s, ok := g.cfg.Storage.(logstore.Scratcher); ok {
-		return s.NewScratch()
-	}
-	return nil, errNoScratch
-}
-
-// closeScratch removes temporary files.
-func (g *Group) closeScratch(files io.Closer) {
-	if err := files.Close(); err != nil {
-		g.log.Warn("cannot delete the temporary files of a backup; the next start tries again", "err", err)
-	}
-}
-
 // spiller spills the marks of one session. Only the goroutine of run uses it.
 type spiller struct {
 	svc       *Service
@@ -114,7 +97,7 @@ func (c *spillCandidate) measure(ctx context.Context) error {
 
 // spill replaces the view with a file.
 func (c *spillCandidate) spill(ctx context.Context) error {
-	scratch, err := c.group.newScratch()
+	scratch, err := c.group.store.newScratch()
 	if err != nil {
 		return err
 	}
@@ -203,4 +186,4 @@ func (v *spilledView) WriteTo(w io.Writer) (int64, error) {
 	return out.bytes, err
 }
 
-func (v *spilledView) Release() { v.group.closeScratch(v.scratch) }
+func (v *spilledView) Release() { v.group.store.closeScratch(v.scratch) }

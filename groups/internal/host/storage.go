@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,12 +58,14 @@ func (g *Group) persisted(seq uint64, err error) {
 	})
 }
 
-// groupStore is the data of one group in the node's store: its log and its note. Both are kept under the same ID, which
-// may be a former ID of the group.
+// groupStore is the data of one group in the node's store: its log, its notes and its temporary files. The log
+// and the notes are kept under the same ID, which may be a former ID of the group.
 type groupStore struct {
 	// The following fields are constant once the group is in use.
 
-	g        *Group
+	cfg      *GroupConfig
+	svc      *Service
+	logger   *slog.Logger
 	log      logstore.Log // the engine's log, which the driver closes; nil in tests
 	storedAs id.ID        // ID of the group in the store
 	former   []Former     // earlier IDs of the group
@@ -75,7 +78,7 @@ type groupStore struct {
 	temporaryCopies temporaryCopies
 
 	note      atomic.Pointer[Note] // latest note, which may not be written yet; nil if it is unknown
-	noteMu    sync.Mutex           // held while the note is written
+	noteMu    sync.Mutex           // held by saveLatest
 	noteDirty atomic.Bool          // a goroutine is about to write note
 	idChanged atomic.Bool          // the group's ID has changed, and it has not been online since
 
@@ -88,7 +91,7 @@ func (gs *groupStore) closeLog() {
 		return
 	}
 	if err := gs.log.Close(); err != nil {
-		gs.g.log.Warn("cannot close the log", "err", err)
+		gs.logger.Warn("cannot close the log", "err", err)
 	}
 }
 
@@ -260,17 +263,17 @@ func allIDs(group id.ID, former []Former) []id.ID {
 // delete closes the log and deletes the group's data after the node has left the group, so that the node does not
 // restart as a removed member. This includes the data under other IDs, which the next Join would otherwise find.
 func (gs *groupStore) delete() {
-	if gs.log == nil || !gs.g.cfg.Engine.Durable {
+	if gs.log == nil || !gs.cfg.Engine.Durable {
 		gs.closeLog()
 		return
 	}
-	err := forgetOpen(gs.g.cfg.Storage, gs.storedAs, gs.log)
-	for _, group := range allIDs(gs.g.cfg.ID, gs.former) {
+	err := forgetOpen(gs.cfg.Storage, gs.storedAs, gs.log)
+	for _, group := range allIDs(gs.cfg.ID, gs.former) {
 		if group != gs.storedAs {
-			err = errors.Join(err, Forget(gs.g.cfg.Storage, group))
+			err = errors.Join(err, Forget(gs.cfg.Storage, group))
 		}
 	}
 	if err != nil {
-		gs.g.log.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
+		gs.logger.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
 	}
 }

@@ -145,8 +145,8 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 
 // sharesBudget reports whether the group's log counts toward the budget of its store. A log without snapshots cannot be
 // compacted. A log that the application has given a higher limit is exempt, unless the disk is full.
-func (s *groupStore) sharesBudget(space logstore.Space) bool {
-	return s.g.cfg.Engine.Snapshots && (s.g.cfg.Engine.MaxLogBytes <= logBudget || space.Full)
+func (gs *groupStore) sharesBudget(space logstore.Space) bool {
+	return gs.cfg.Engine.Snapshots && (gs.cfg.Engine.MaxLogBytes <= logBudget || space.Full)
 }
 
 // upkeep is the keeper's state for one group. Only the keeper's goroutine uses it. Times are zero for never.
