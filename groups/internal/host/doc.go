@@ -30,7 +30,7 @@
 //	*Group                      on any goroutine; methods ending in Locked require Group.mu
 //	*directReads, *idleState    like *Group
 //	*roles, *supervisor         like *Group
-//	*watchdog                   like *Group
+//	*watchdog, *mergeCopies     like *Group
 //	*leaver, *groupStore        on any goroutine, unless the method states otherwise
 //	*tickGate                   on the loop and on the node's ticker
 //	*mailbox, *window           with Group.mu held
@@ -67,6 +67,8 @@
 //	rollcall.go                 asking the listed peers before a bootstrap
 //	events.go, isolation.go     events and log messages
 //	history.go, conflict.go     merges, quorum loss and administrative requests
+//	savedcopy.go, dropped.go    the copies from before merges, and the report of dropped writes
+//	temporarycopy.go            the copy that covers a merge without dropped writes
 //	policy.go, types.go         replicated settings and predecessors; command types
 //	snapshots.go                the connection to package transfer
 //	compare.go                  comparisons of states; compare_report.go has their messages

@@ -97,49 +97,49 @@ func (r *dropReport) summary() string {
 }
 
 // dropNote returns the text of the status note, or an empty string.
-func (g *Group) dropNote() string {
-	r := g.metrics.drops.Load()
+func (c *mergeCopies) dropNote() string {
+	r := c.drops.Load()
 	text := r.summary()
 	if text == "" || r.Copy == "" {
 		return text
 	}
-	return text + g.describeCopy(r.Copy, HistoryName(r.From))
+	return text + c.describeCopy(r.Copy, HistoryName(r.From))
 }
 
 // describeCopy returns the end of a note, which names the copy of a history.
-func (g *Group) describeCopy(path, history string) string {
+func (c *mergeCopies) describeCopy(path, history string) string {
 	if strings.HasSuffix(path, commandsSuffix) {
 		return "; its commands are in " + path
 	}
 	text := "; the earlier state is in " + path
-	if g.cfg.Restorable {
+	if c.store.cfg.Restorable {
 		text += fmt.Sprintf("; to read it, run on that host: mosaik restore %s --network=%s --as=%s", diagnose.ShellQuote(path),
-			diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")), diagnose.ShellQuote("dropped-"+history))
+			diagnose.ShellQuote(cmp.Or(c.store.svc.node.NetworkName, "NETWORK")), diagnose.ShellQuote("dropped-"+history))
 	}
 	return text
 }
 
 // recordDrops adds a merge to the report. saved is the path of the merge's copy, or empty.
-func (g *Group) recordDrops(n *core.Event, saved string) {
-	r := g.metrics.drops.Load().with(n.From, n.Dropped, saved)
+func (c *mergeCopies) recordDrops(n *core.Event, saved string) {
+	r := c.drops.Load().with(n.From, n.Dropped, saved)
 	r.Removal = n.Into.IsZero()
-	g.metrics.drops.Store(r)
+	c.drops.Store(r)
 }
 
 // storeDropReport writes the latest report to a durable store. It blocks on the disk.
-func (g *Group) storeDropReport() {
-	err := g.store.saveLatest(dropReportKey(g.store.storedAs), func() ([]byte, error) {
-		return json.Marshal(g.metrics.drops.Load())
+func (c *mergeCopies) storeDropReport() {
+	err := c.store.saveLatest(dropReportKey(c.store.storedAs), func() ([]byte, error) {
+		return json.Marshal(c.drops.Load())
 	})
 	if err != nil {
-		g.log.Info("cannot write the number of dropped writes to the store", "err", err)
+		c.store.logger.Info("cannot write the number of dropped writes to the store", "err", err)
 	}
 }
 
 // reportDropped handles an EventDropped.
 func (l *loop) reportDropped(n *core.Event) {
-	l.recordDrops(n, "")
-	l.svc.background(l.storeDropReport)
+	l.copies.recordDrops(n, "")
+	l.svc.background(l.copies.storeDropReport)
 	l.log.Warn("the merge has dropped acknowledged writes; see docs/operate/split-brain.md",
 		"from", HistoryName(n.From), "into", HistoryName(n.Into), "writes", n.Dropped.Writes, "exact", n.Dropped.Bound == wire.Exact)
 }

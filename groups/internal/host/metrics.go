@@ -75,7 +75,7 @@ type groupMetrics struct {
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
-	drops atomic.Pointer[dropReport] // written by the loop and by saveCopy, which it waits for; nil until a merge drops writes
+	drops atomic.Pointer[dropReport] // see mergeCopies.drops
 
 	calls     [len(outcomes)]metric.Number
 	latency   histogram

@@ -42,7 +42,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		return reason.New(s.Code, s.Reason)
 	}
 	if s.namesObstacle() { // The reason already names the rejected peers.
-		return reason.New(s.Code, strings.Join(append([]string{s.Reason}, g.copyAdvice(s)...), "; "))
+		return reason.New(s.Code, strings.Join(append([]string{s.Reason}, g.copies.restoreAdvice(s)...), "; "))
 	}
 	rejected := g.Rejections()
 	var primary reason.Reason
@@ -81,7 +81,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		}
 		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
-	parts = append(parts, g.copyAdvice(s)...)
+	parts = append(parts, g.copies.restoreAdvice(s)...)
 	if s.AwaitsRollout {
 		parts = append(parts, "the group is new, and starts when more nodes have opened it")
 	} else if alone := len(s.Bonds) == 0 && len(rejected) == 0; alone && s.Role == core.RoleUnjoined && !upgradePending {
@@ -227,7 +227,7 @@ func (g *Group) notes(s *State) reason.List {
 	var notes reason.List
 	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
-	notes.Add(status.CodeWritesDropped, cmp.Or(g.dropNote(), g.keptCopyNote(s)))
+	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(), g.copies.keptCopyNote(s)))
 	notes.Add(status.CodeMemberLagging, g.lagNote(s))
 	notes.Add(status.CodeVotePending, g.voteNote(s))
 	for _, n := range s.Notes {

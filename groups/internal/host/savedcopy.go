@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -30,56 +31,79 @@ func (cfg *GroupConfig) savesCopies() bool {
 	return archives && cfg.Storage.Durable() && !cfg.Engine.Transient
 }
 
+// mergeCopies keeps the record of what merges have dropped or may drop: the copies of earlier states in the store's
+// archive, and the number of dropped writes. It is safe for concurrent use.
+type mergeCopies struct {
+	store     *groupStore
+	temporary temporaryCopies
+	checkedAt atomic.Int64 // time of the last check for deleted temporary copies
+
+	// drops is shared with the metrics, and holds nil until a merge drops writes. Its updates do not overlap, because
+	// the engine waits for the response of save.
+	drops *atomic.Pointer[dropReport]
+}
+
 // saveCopy handles an EventSaveCopy. It writes the copy in the background, and then responds to the engine.
-func (g *Group) saveCopy(n core.Event) {
+func (l *loop) saveCopy(n core.Event) {
+	g := l.Group
 	g.snapshots.Go(func(ctx context.Context) {
-		var path string
-		var err error
-		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, &n) }); p != nil { // the store is application code
-			err = p
+		backup := func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) }
+		if response := g.copies.save(ctx, &n, backup); response != nil {
+			g.post(func(b *batch) { b.requests = append(b.requests, response) })
 		}
-		response := &core.Request{Kind: core.RequestCopySaved, History: n.From}
-		switch {
-		case ctx.Err() != nil:
-			return // the next run saves the copy
-		case n.Temporary && errors.Is(err, ErrSnapshotFailed): // a group continues without snapshots, and this merge drops nothing
-			g.log.Warn("merging without a temporary copy of the state", "from", HistoryName(n.From), "err", err)
-		case err != nil:
-			response.Failure = err.Error()
-			g.log.Error("cannot save the state from before a merge", "from", HistoryName(n.From), "err", err)
-		case n.Temporary:
-			g.store.temporaryCopies.add(path)
-		case n.Dropped.Writes == 0:
-			g.log.Warn("saved the state from before this member's removal, because the group cannot tell whether it has all of those writes; "+
-				"delete the file when you no longer need it", "file", path)
-		default:
-			g.recordDrops(&n, path)
-			g.storeDropReport() // before the log is erased, so that a restart finds one of the two
-			g.log.Warn("saved the state from before a merge; delete the file when you no longer need it", "from", HistoryName(n.From), "file", path)
-		}
-		g.post(func(b *batch) { b.requests = append(b.requests, response) })
 	})
 }
 
-// writeCopy writes the copy for an event to the store's archive, and returns the path of the file.
-func (g *Group) writeCopy(ctx context.Context, n *core.Event) (path string, err error) {
-	archive, name, temporary := g.cfg.Storage.(logstore.Archive), HistoryName(n.From), n.Temporary
+// save writes and records the copy for an event, and returns the response for the engine, or nil if ctx is done. backup
+// writes the local state.
+func (c *mergeCopies) save(ctx context.Context, n *core.Event, backup func(io.Writer) error) *core.Request {
+	var path string
+	var err error
+	if p := panics.Isolate(func() { path, err = c.write(n, backup) }); p != nil { // the store is application code
+		err = p
+	}
+	log, response := c.store.logger, &core.Request{Kind: core.RequestCopySaved, History: n.From}
+	switch {
+	case ctx.Err() != nil:
+		return nil // the next run saves the copy
+	case n.Temporary && errors.Is(err, ErrSnapshotFailed): // a group continues without snapshots, and this merge drops nothing
+		log.Warn("merging without a temporary copy of the state", "from", HistoryName(n.From), "err", err)
+	case err != nil:
+		response.Failure = err.Error()
+		log.Error("cannot save the state from before a merge", "from", HistoryName(n.From), "err", err)
+	case n.Temporary:
+		c.temporary.add(path)
+	case n.Dropped.Writes == 0:
+		log.Warn("saved the state from before this member's removal, because the group cannot tell whether it has all of those writes; "+
+			"delete the file when you no longer need it", "file", path)
+	default:
+		c.recordDrops(n, path)
+		c.storeDropReport() // before the log is erased, so that a restart finds one of the two
+		log.Warn("saved the state from before a merge; delete the file when you no longer need it", "from", HistoryName(n.From), "file", path)
+	}
+	return response
+}
+
+// write writes the copy for an event to the store's archive, and returns the path of the file.
+func (c *mergeCopies) write(n *core.Event, backup func(io.Writer) error) (path string, err error) {
+	cfg := c.store.cfg
+	archive, name, temporary := cfg.Storage.(logstore.Archive), HistoryName(n.From), n.Temporary
 	switch removed := n.Into.IsZero(); {
 	case removed && n.Dropped.Writes > 0: // a history can remove a node more than once
 		name += fmt.Sprint("-", n.Commands)
 	case removed: // there is no sign of a loss, so the copy replaces an earlier one of its kind
 		name += "-removed"
 	}
-	add, write := archive.AddToArchive, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) }
+	add, write := archive.AddToArchive, backup
 	switch {
 	case temporary:
 		add, name = archive.(logstore.TemporaryArchive).AddTemporaryFile, name+temporarySuffix
-	case g.cfg.WriteBackup == nil:
-		write, name = func(w io.Writer) error { return g.cfg.WriteCommands(n.Items, w) }, name+commandsSuffix
+	case cfg.WriteBackup == nil:
+		write, name = func(w io.Writer) error { return cfg.WriteCommands(n.Items, w) }, name+commandsSuffix
 	default:
 		name += ".backup"
 	}
-	others, err := archive.ListArchive(g.store.storedAs)
+	others, err := archive.ListArchive(c.store.storedAs)
 	if err != nil {
 		return "", err
 	}
@@ -88,22 +112,22 @@ func (g *Group) writeCopy(ctx context.Context, n *core.Event) (path string, err 
 	if len(others) >= maxSavedCopies {
 		return "", fmt.Errorf("%s holds %s from earlier merges; move or delete one", filepath.Dir(others[0]), humanize.Count(len(others), "file"))
 	}
-	return add(g.store.storedAs, name, write)
+	return add(c.store.storedAs, name, write)
 }
 
-// loadDrops restores the report of earlier runs, and reminds the operator of their copies, because the note expires.
-func (g *Group) loadDrops() {
-	r := readDropReport(g.cfg.Storage, g.store.storedAs)
-	if archive, ok := g.cfg.Storage.(logstore.Archive); ok {
-		paths, err := archive.ListArchive(g.store.storedAs)
+// load restores the report of earlier runs, and reminds the operator of their copies, because the note expires.
+func (c *mergeCopies) load() {
+	r := readDropReport(c.store.cfg.Storage, c.store.storedAs)
+	if archive, ok := c.store.cfg.Storage.(logstore.Archive); ok {
+		paths, err := archive.ListArchive(c.store.storedAs)
 		for _, path := range paths {
 			if isTemporaryCopy(path) {
-				g.store.temporaryCopies.add(path)
+				c.temporary.add(path)
 			}
 		}
 		paths = slices.DeleteFunc(paths, isTemporaryCopy)
 		if len(paths) > 0 {
-			g.log.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
+			c.store.logger.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
 		}
 		if r != nil && err == nil { // the operator may have deleted the copy or moved the store
 			isCopy := func(path string) bool { return filepath.Base(path) == filepath.Base(r.Copy) }
@@ -114,5 +138,5 @@ func (g *Group) loadDrops() {
 			}
 		}
 	}
-	g.metrics.drops.Store(r)
+	c.drops.Store(r)
 }

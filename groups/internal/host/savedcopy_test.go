@@ -101,7 +101,7 @@ func TestSaveCopyResponds(t *testing.T) {
 						return c.err
 					},
 				})
-				g.saveCopy(core.Event{From: core.HistoryID{c.history}, Into: core.HistoryID{10}, Temporary: c.temporary,
+				g.loop.saveCopy(core.Event{From: core.HistoryID{c.history}, Into: core.HistoryID{10}, Temporary: c.temporary,
 					Dropped: wire.Drops{Writes: 3, Bound: wire.Exact}})
 				synctest.Wait()
 				if !slices.Equal(responses, c.want) {
@@ -132,9 +132,9 @@ func TestCopyIsFoundInMovedStore(t *testing.T) {
 	t.Parallel()
 	store := &memArchive{Store: logstore.Memory(), names: copyNames(1, ".backup")}
 	g := newTestGroup(t, new(fakeEngine), new(sumMachine), GroupConfig{Storage: store})
-	g.recordDrops(&core.Event{From: core.HistoryID{1}, Dropped: wire.Drops{Writes: 1}}, filepath.Join("elsewhere", store.names[0]))
-	g.storeDropReport()
-	g.loadDrops()
+	g.copies.recordDrops(&core.Event{From: core.HistoryID{1}, Dropped: wire.Drops{Writes: 1}}, filepath.Join("elsewhere", store.names[0]))
+	g.copies.storeDropReport()
+	g.copies.load()
 	if got, want := g.metrics.drops.Load().Copy, filepath.Join("archive", store.names[0]); got != want {
 		t.Errorf("the report names %q, want %q", got, want)
 	}
@@ -147,14 +147,14 @@ func TestTemporaryCopiesAreKeptApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &memArchive{Store: logstore.Memory(), names: copyNames(2, temporarySuffix)}
 		g := newTestGroup(t, new(fakeEngine), new(sumMachine), GroupConfig{Storage: store})
-		g.loadDrops()
+		g.copies.load()
 		synctest.Wait()
 		g.loop.removeTemporaryCopy(core.HistoryID{2})
 		synctest.Wait()
 		if want := copyNames(1, temporarySuffix); !slices.Equal(store.names, want) {
 			t.Errorf("the store has %q, want %q", store.names, want)
 		}
-		offersRestore := func(s core.Status) bool { return g.copyAdvice(&State{Status: s}) != nil }
+		offersRestore := func(s core.Status) bool { return g.copies.restoreAdvice(&State{Status: s}) != nil }
 		if !offersRestore(core.Status{}) {
 			t.Error("a member without a state is not offered its copy")
 		}

@@ -75,8 +75,6 @@ type groupStore struct {
 	upkeep upkeep
 	damage damage
 
-	temporaryCopies temporaryCopies
-
 	note      atomic.Pointer[Note] // latest note, which may not be written yet; nil if it is unknown
 	noteMu    sync.Mutex           // held by saveLatest
 	noteDirty atomic.Bool          // a goroutine is about to write note

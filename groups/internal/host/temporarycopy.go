@@ -2,12 +2,10 @@ package host
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -29,9 +27,8 @@ const (
 
 // temporaryCopies lists the temporary copies of a group in its store. It is safe for concurrent use.
 type temporaryCopies struct {
-	mu        sync.Mutex
-	paths     []string
-	checkedAt atomic.Int64 // time of the last check for deleted files
+	mu    sync.Mutex
+	paths []string
 }
 
 func isTemporaryCopy(path string) bool { return strings.HasSuffix(path, temporarySuffix) }
@@ -73,70 +70,69 @@ func (c *temporaryCopies) other(history core.HistoryID) string {
 // removeTemporaryCopy handles an EventAbsorptionStored.
 func (l *loop) removeTemporaryCopy(from core.HistoryID) {
 	archive, ok := l.cfg.Storage.(logstore.TemporaryArchive)
-	if !ok || !l.store.temporaryCopies.remove(HistoryName(from)) {
-		return
+	if ok && l.copies.temporary.remove(HistoryName(from)) {
+		copies := &l.copies
+		l.snapshots.Go(func(context.Context) { copies.deleteTemporary(archive, HistoryName(from)) })
 	}
-	g := l.Group
-	g.snapshots.Go(func(context.Context) {
-		var err error
-		if p := panics.Isolate(func() { err = archive.RemoveFromArchive(g.store.storedAs, HistoryName(from)+temporarySuffix) }); p != nil {
-			err = p
-		}
-		if err != nil { // the next start tries again
-			g.log.Warn("cannot delete the temporary copy from before a merge", "from", HistoryName(from), "err", err)
-		}
-	})
+}
+
+// deleteTemporary deletes the file of a history's temporary copy. It blocks on the disk.
+func (c *mergeCopies) deleteTemporary(archive logstore.TemporaryArchive, history string) {
+	var err error
+	if p := panics.Isolate(func() { err = archive.RemoveFromArchive(c.store.storedAs, history+temporarySuffix) }); p != nil {
+		err = p
+	}
+	if err != nil { // the next start tries again
+		c.store.logger.Warn("cannot delete the temporary copy from before a merge", "from", history, "err", err)
+	}
 }
 
 // reportedCopy returns the temporary copy that the status names, or an empty string.
-func (g *Group) reportedCopy(s *State) string {
-	c, now := &g.store.temporaryCopies, g.svc.now()
-	path, last := c.other(s.HistoryID), c.checkedAt.Load()
+func (c *mergeCopies) reportedCopy(s *State) string {
+	now := c.store.svc.now()
+	path, last := c.temporary.other(s.HistoryID), c.checkedAt.Load()
 	if path != "" && now-time.Duration(last) >= copyCheckInterval && c.checkedAt.CompareAndSwap(last, int64(now)) {
-		g.forgetIfDeleted(path)
+		c.forgetIfDeleted(path)
 	}
-	return c.other(s.HistoryID)
+	return c.temporary.other(s.HistoryID)
 }
 
-func (g *Group) forgetIfDeleted(path string) {
+func (c *mergeCopies) forgetIfDeleted(path string) {
 	var paths []string
 	var err error
-	if p := panics.Isolate(func() { paths, err = g.cfg.Storage.(logstore.Archive).ListArchive(g.store.storedAs) }); p != nil {
+	if p := panics.Isolate(func() { paths, err = c.store.cfg.Storage.(logstore.Archive).ListArchive(c.store.storedAs) }); p != nil {
 		err = p
 	}
 	if err != nil {
-		g.log.Debug("cannot list the copies from merges", "err", err)
+		c.store.logger.Debug("cannot list the copies from merges", "err", err)
 	} else if !slices.Contains(paths, path) {
-		g.store.temporaryCopies.remove(historyOfCopy(path))
+		c.temporary.remove(historyOfCopy(path))
 	}
 }
 
-// copyAdvice returns how an offline member continues if the winner of its merge is gone. It returns nothing if the member has no
-// copy, has been restored, or has a history's state again, which a restore would discard.
-func (g *Group) copyAdvice(s *State) []string {
-	if g.cfg.Engine.Restored || slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.ID == s.Member }) {
+// restoreAdvice returns how an offline member continues if the winner of its merge is gone. It returns nothing if the
+// member has no copy, has been restored, or has a history's state again, which a restore would discard.
+func (c *mergeCopies) restoreAdvice(s *State) []string {
+	if c.store.cfg.Engine.Restored || slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.ID == s.Member }) {
 		return nil
 	}
-	path := g.reportedCopy(s)
-	if r := g.metrics.drops.Load(); path == "" && r.writes() > 0 && !r.Removal && g.cfg.WriteBackup != nil {
+	path := c.reportedCopy(s)
+	if r := c.drops.Load(); path == "" && r.writes() > 0 && !r.Removal && c.store.cfg.WriteBackup != nil {
 		path = r.Copy
 	}
 	if path == "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("the state from before a merge is in %s; only if every host of the winning history is lost, stop the group's nodes, "+
-		`run "mosaik store delete DATA/store %s --yes" on each, and then, with this file on a majority of them, "mosaik restore %s --data DATA"; `+
-		"remove the lost hosts from the peers before you start the nodes",
-		path, g.cfg.ID.Short(), diagnose.ShellQuote(path))}
+	return []string{diagnose.RestoreMergeCopy(c.store.cfg.ID, path)}
 }
 
 // keptCopyNote reports the temporary copy of a member whose merge has not completed: the member has no leader, or is online in a history
 // which is not known to have the result of the merge.
-func (g *Group) keptCopyNote(s *State) string {
-	path := g.reportedCopy(s)
+func (c *mergeCopies) keptCopyNote(s *State) string {
+	path := c.reportedCopy(s)
 	isCatchingUp := !s.Online && !s.Leader.IsZero()
-	if path == "" || isCatchingUp || g.svc.now()-s.Since < temporaryCopyGrace {
+	if path == "" || isCatchingUp || c.store.svc.now()-s.Since < temporaryCopyGrace {
 		return ""
 	}
-	return "a merge may have dropped acknowledged writes of history " + historyOfCopy(path) + g.describeCopy(path, historyOfCopy(path))
+	return "a merge may have dropped acknowledged writes of history " + historyOfCopy(path) + c.describeCopy(path, historyOfCopy(path))
 }

@@ -3,7 +3,7 @@
 //
 // advice.go holds the table. lag.go combines the notes of lagging members, and cause.go the reports of groups that have
 // a common cause. gone.go finds the members that have left the network. recover.go builds the commands that
-// recover groups.
+// recover or restore groups.
 package diagnose
 
 import (

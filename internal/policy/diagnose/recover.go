@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -95,4 +96,15 @@ func selectableByName(g *status.Group, all []status.Group) bool {
 	return survivesParsing && !slices.ContainsFunc(all, func(other status.Group) bool {
 		return other.ID != g.ID && (other.Name == g.Name || other.Collection.Name == g.Name)
 	})
+}
+
+// RestoreMergeCopy returns the procedure with which a group continues from a copy that a member has saved before a
+// merge, if the winner of that merge is lost. path is the file of the copy on that member's host.
+func RestoreMergeCopy(group id.ID, path string) string {
+	deleteGroup := `"mosaik store delete DATA/store ` + group.Short() + ` --yes"`
+	restore := `"mosaik restore ` + ShellQuote(path) + ` --data DATA"`
+	return "the state from before a merge is in " + path + "; only if every host of the winning history is lost, " +
+		"stop the group's nodes, run " + deleteGroup + " on each, " +
+		"and then, with this file on a majority of them, " + restore + "; " +
+		"remove the lost hosts from the peers before you start the nodes"
 }

@@ -41,3 +41,14 @@ func TestRecoverCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreMergeCopyQuotesPath(t *testing.T) {
+	group := id.Of("group")
+	want := "the state from before a merge is in my data/a.backup; only if every host of the winning history is lost, " +
+		`stop the group's nodes, run "mosaik store delete DATA/store ` + group.Short() + ` --yes" on each, and then, ` +
+		`with this file on a majority of them, "mosaik restore 'my data/a.backup' --data DATA"; ` +
+		"remove the lost hosts from the peers before you start the nodes"
+	if got := RestoreMergeCopy(group, "my data/a.backup"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
