@@ -185,10 +185,10 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	}
 	var cancel context.CancelFunc
 	if how == departRequest {
-		g.awaitFunctions(g.leaver.overdue) // the member has left, so the deadline of Leave no longer applies
+		g.leads.Load().awaitFunctions(g.leaver.overdue, g.State()) // the member has left, so the deadline of Leave no longer applies
 		ctx, cancel = context.WithCancel(ctx)
 	} else { // the functions have their own limit
-		ctx, cancel = extendDeadline(ctx, g.awaitFunctions(context.Background()))
+		ctx, cancel = extendDeadline(ctx, g.leads.Load().awaitFunctions(context.Background(), g.State()))
 	}
 	defer cancel()
 	if errors.Is(err, errBlocked) {

@@ -69,7 +69,8 @@
 //	history.go, conflict.go     merges, quorum loss and administrative requests
 //	savedcopy.go, dropped.go    the copies from before merges, and the report of dropped writes
 //	temporarycopy.go            the copy that covers a merge without dropped writes
-//	policy.go, types.go         replicated settings and predecessors; command types
+//	policy.go, types.go         replicated settings; command types
+//	predecessor.go              the earlier group whose state a group takes over
 //	snapshots.go                the connection to package transfer
 //	compare.go                  comparisons of states; compare_report.go has their messages
 //	storage.go, note.go         the log and the group's note in the store; scratch.go has its temporary files

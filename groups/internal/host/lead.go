@@ -3,6 +3,7 @@ package host
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"runtime"
 	"sync"
 	"time"
@@ -14,7 +15,10 @@ import (
 
 // leadCalls tracks the calls of Lead on a member, and reports them to the engine; see core.Work.
 type leadCalls struct {
-	changed chan struct{} // capacity 1; only the goroutine that closes the group waits for it
+	node    *node.Node
+	log     *slog.Logger
+	report  func(core.Work) // passes the flags to the engine; called with mu held
+	changed chan struct{}   // capacity 1; only the goroutine that closes the group waits for it
 
 	mu             sync.Mutex // guards the following fields, and the function of each call
 	all            map[*LeadCall]struct{}
@@ -24,7 +28,7 @@ type leadCalls struct {
 
 // LeadCall is one call of Lead. Its methods must be called from the goroutine of that call.
 type LeadCall struct {
-	g         *Group
+	calls     *leadCalls
 	goroutine string
 	function  *leadFunction // nil between leaderships
 }
@@ -44,15 +48,20 @@ func (f *leadFunction) works() bool { return !f.stuck && !f.onProbation }
 
 // StartLead makes the member a candidate until End is called.
 func (g *Group) StartLead() *LeadCall {
-	g.leads.CompareAndSwap(nil, &leadCalls{all: make(map[*LeadCall]struct{}), changed: make(chan struct{}, 1)})
-	c := &LeadCall{g: g, goroutine: currentGoroutine()}
-	g.updateLeads(func(l *leadCalls) { l.all[c] = struct{}{} })
+	g.leads.CompareAndSwap(nil, &leadCalls{
+		node: g.svc.node, log: g.log, changed: make(chan struct{}, 1), all: make(map[*LeadCall]struct{}),
+		report: func(flags core.Work) { g.post(func(b *batch) { b.work = b.work&core.WorkFailed | flags }) },
+	})
+	l := g.leads.Load()
+	c := &LeadCall{calls: l, goroutine: currentGoroutine()}
+	l.update(func() { l.all[c] = struct{}{} })
 	return c
 }
 
 // End ends the call. failed is set if its function has returned an error or has panicked.
 func (c *LeadCall) End(failed bool) {
-	c.g.updateLeads(func(l *leadCalls) {
+	l := c.calls
+	l.update(func() {
 		delete(l.all, c)
 		if failed {
 			l.failedAt, l.failurePending = time.Now(), true
@@ -62,9 +71,9 @@ func (c *LeadCall) End(failed bool) {
 
 // Run calls work, for which the next leader and a closing group then wait. cancel must end ctx, which is the context of work.
 func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func() error) error {
-	g, f := c.g, &leadFunction{cancel: cancel}
-	g.updateLeads(func(l *leadCalls) { c.function, f.onProbation = f, time.Since(l.failedAt) < core.FailureMemory })
-	defer g.updateLeads(func(*leadCalls) { c.function = nil })
+	l, f := c.calls, &leadFunction{cancel: cancel}
+	l.update(func() { c.function, f.onProbation = f, time.Since(l.failedAt) < core.FailureMemory })
+	defer l.update(func() { c.function = nil })
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, returned := context.WithCancel(context.Background())
@@ -72,29 +81,25 @@ func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func
 	if f.onProbation {
 		watcher.Go(func() {
 			if !chans.WaitFor(core.FailureMemory, running.Done()) {
-				g.updateLeads(func(*leadCalls) { f.onProbation = false })
+				l.update(func() { f.onProbation = false })
 			}
 		})
 	}
 	watcher.Go(func() {
-		limit := g.svc.node.DrainTimeout()
+		limit := l.node.DrainTimeout()
 		if chans.Wait(running, ctx.Done()) && !chans.WaitFor(limit, running.Done()) {
-			g.log.Warn("the function of Lead has not returned after the end of its context, so the next leader does not wait for it", "waited", limit)
-			g.updateLeads(func(*leadCalls) { f.stuck = true })
+			l.log.Warn("the function of Lead has not returned after the end of its context, so the next leader does not wait for it", "waited", limit)
+			l.update(func() { f.stuck = true })
 		}
 	})
 	return work()
 }
 
-// updateLeads changes the calls of Lead, and reports them to the engine. It does nothing if Lead was never called.
-func (g *Group) updateLeads(change func(*leadCalls)) {
-	l := g.leads.Load()
-	if l == nil {
-		return
-	}
+// update calls change with mu held, and reports the result to the engine.
+func (l *leadCalls) update(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	change(l)
+	change()
 	flags := core.WorkChanged
 	// The engine reacts to a failed or stuck function with a transfer of the leadership, which would interrupt a working function.
 	working := l.hasFunction((*leadFunction).works)
@@ -111,7 +116,7 @@ func (g *Group) updateLeads(change func(*leadCalls)) {
 	if l.hasFunction(func(*leadFunction) bool { return true }) {
 		flags |= core.WorkRunning
 	}
-	g.post(func(b *batch) { b.work = b.work&core.WorkFailed | flags })
+	l.report(flags)
 	chans.Signal(l.changed)
 }
 
@@ -128,18 +133,23 @@ func (l *leadCalls) hasFunction(match func(*leadFunction) bool) bool {
 // BeforeClose must be called by each goroutine that is about to wait for the group to close, because it may run a function of Lead. It
 // must call after if the group may have stayed open.
 func (g *Group) BeforeClose() (after func()) {
-	setClosing := func(closing bool) {
-		g.updateLeads(func(l *leadCalls) {
-			caller := currentGoroutine()
-			for c := range l.all {
-				if c.function != nil && c.goroutine == caller {
-					c.function.closing = closing
-				}
-			}
-		})
+	g.leads.Load().setClosing(true)
+	return func() { g.leads.Load().setClosing(false) }
+}
+
+// setClosing records whether the function that runs on the calling goroutine is closing the group. l may be nil.
+func (l *leadCalls) setClosing(closing bool) {
+	if l == nil {
+		return
 	}
-	setClosing(true)
-	return func() { setClosing(false) }
+	l.update(func() {
+		caller := currentGoroutine()
+		for c := range l.all {
+			if c.function != nil && c.goroutine == caller {
+				c.function.closing = closing
+			}
+		}
+	})
 }
 
 var _ node.CloseObserver = (*Service)(nil)
@@ -151,13 +161,14 @@ func (s *Service) BeforeClose() {
 	}
 }
 
-// awaitFunctions cancels the functions of Lead and waits until they have returned or are stuck, or until ctx is done. The next leader waits
-// for them only as long as the bonds are open. It returns the time that it has waited.
-func (g *Group) awaitFunctions(ctx context.Context) time.Duration {
-	l, start := g.leads.Load(), time.Now()
-	if l == nil || len(g.State().Bonds) == 0 {
+// awaitFunctions cancels the functions of Lead and waits until they have returned or are stuck, or until ctx is done.
+// The next leader waits for them only as long as the bonds in s are open. It returns the time that it has waited. l may
+// be nil.
+func (l *leadCalls) awaitFunctions(ctx context.Context, s *State) time.Duration {
+	if l == nil || len(s.Bonds) == 0 {
 		return 0
 	}
+	start := time.Now()
 	mustWait := func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -133,31 +133,6 @@ func (gs *groupStore) writeNoteAsync(n Note) {
 	})
 }
 
-// markPredecessorReplaced records that this group, which is online, has taken the place of its predecessor. Backups then omit the
-// predecessor even after the program has stopped naming it.
-func (l *loop) markPredecessorReplaced() {
-	if l.cfg.Predecessor.IsZero() {
-		return
-	}
-	if old, err := l.svc.groupByID(l.cfg.Predecessor); err == nil {
-		n := old.store.currentNote()
-		n.Replaced = true
-		old.store.writeNoteAsync(n)
-		return
-	}
-	store, old := l.cfg.Storage, l.cfg.Predecessor
-	l.svc.background(func() { // A member that had the new group at its start does not join the earlier one.
-		n, err := ReadNote(store, old)
-		if err == nil && n != (Note{}) && !n.Replaced {
-			n.Replaced = true
-			err = WriteNote(store, old, n)
-		}
-		if err != nil {
-			l.log.Info("cannot write the predecessor's note to the store", "err", err)
-		}
-	})
-}
-
 // A rolling restart with a new key, or with a release that derives IDs differently, changes the group ID. Restarted
 // nodes and the remaining nodes then share a history but cannot bond. The restarted nodes wait until they form a
 // quorum.

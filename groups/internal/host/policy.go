@@ -4,16 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/base/humanize"
-	"github.com/mosaik-go/mosaik/internal/net/reason"
-	"github.com/mosaik-go/mosaik/status"
 )
 
 // Configure applies an update to the group's policy and waits until this member has applied the change. resolve is
@@ -187,48 +182,3 @@ func settings(p core.Policy) core.Policy {
 	p.Types, p.Revision, p.Change = "", 0, 0
 	return p
 }
-
-// During the rollout of a program with a new state machine, an upgraded node is a member of two groups. The new group
-// starts once enough nodes are upgraded, and its predecessor accepts commands until then.
-
-// awaitsUpgrade reports whether the group has not started because its predecessor is still in use.
-func (g *Group) awaitsUpgrade(s *State) bool {
-	if s.Err != nil || s.Role != core.RoleUnjoined || g.cfg.Predecessor.IsZero() {
-		return false
-	}
-	if s.Code == status.CodeMembersUnknown {
-		return false // more nodes with the new program would not start the group
-	}
-	old, err := g.svc.groupByID(g.cfg.Predecessor)
-	return err == nil && old.State().Online
-}
-
-// upgradeReason reports how many more upgraded nodes the group needs.
-func (g *Group) upgradeReason(s *State) reason.Reason {
-	if more := g.cfg.Engine.Expect/2 - len(s.Bonds); more > 0 {
-		return reason.Newf(status.CodeUpgradePending,
-			"waiting for %s with the new program; until then the nodes with the earlier program accept commands", humanize.Count(more, "more node"))
-	}
-	return reason.New(status.CodeBootstrapping, "enough nodes have the new program: the group is about to start")
-}
-
-// hasSuccessor reports whether this node is in a group that takes over the state of the given group. If it is not, the
-// node runs the earlier program.
-func (s *Service) hasSuccessor(group id.ID) bool {
-	return slices.ContainsFunc(s.allGroups(), func(g *Group) bool { return g.cfg.Predecessor == group })
-}
-
-// Fence makes the group reject all further commands, and waits until the fence is committed. It returns an error if ctx
-// is done or the group stops first; the fence may still take effect.
-func (g *Group) Fence(ctx context.Context) error {
-	if !g.post(func(b *batch) { b.fence = true }) {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		return g.closedErrorLocked()
-	}
-	_, err := g.WaitState(ctx, nil, func(s *State) bool { return s.Fenced })
-	return err
-}
-
-// Unjoined reports whether the log held no history of the group when this node joined.
-func (g *Group) Unjoined() bool { return g.store.unjoined }

@@ -19,7 +19,7 @@ func (g *Group) Ready(s *State) bool {
 	if s.Err != nil || s.Blocked != 0 {
 		return false // restarting other nodes would not help this member
 	}
-	return s.AwaitsRollout || (g.awaitsUpgrade(s) && !g.predecessorAwaitsVote()) || g.store.awaitsIDChange(s)
+	return s.AwaitsRollout || (g.predecessor().delaysStart(s) && !g.predecessor().awaitsVote()) || g.store.awaitsIDChange(s)
 }
 
 // voteNote explains a wait for a vote, unless the wait is as short as in any healthy start.
@@ -28,12 +28,6 @@ func (g *Group) voteNote(s *State) string {
 		return ""
 	}
 	return "not ready: the group lacks a voter, and this new member has no vote yet"
-}
-
-// predecessorAwaitsVote reports whether the earlier group, which still has the state, needs the vote of this node.
-func (g *Group) predecessorAwaitsVote() bool {
-	old, err := g.svc.groupByID(g.cfg.Predecessor)
-	return err == nil && old.State().AwaitsVote(g.svc.now())
 }
 
 // startupCodes are the codes that a new group passes through on its way to being online.

@@ -46,9 +46,9 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	}
 	rejected := g.Rejections()
 	var primary reason.Reason
-	upgradePending := g.awaitsUpgrade(s)
+	upgradePending := g.predecessor().delaysStart(s)
 	if upgradePending {
-		primary = g.upgradeReason(s)
+		primary = s.upgradeReason(g.cfg.Engine.Expect)
 	} else {
 		primary = g.quorumReason(s, rejected)
 	}

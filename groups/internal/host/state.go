@@ -239,7 +239,7 @@ func (l *loop) publish(status *core.Status) {
 		l.snapshots.CaughtUp()
 	}
 	if status.Online && !before.Online {
-		l.markPredecessorReplaced()
+		l.predecessor().markReplaced(l.cfg.Storage, l.log)
 	}
 	if status.Fenced && !before.Fenced && l.svc.hasSuccessor(l.cfg.ID) {
 		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
