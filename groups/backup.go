@@ -77,7 +77,7 @@ func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, 
 func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id.ID) *format.Header {
 	return &format.Header{
 		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(g.State().HistoryID),
-		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Now(),
+		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Clock.Now(),
 	}
 }
 

@@ -101,7 +101,7 @@ func eventOf(table *names.Table, e host.Event) Event {
 // A subscription never slows down the group. If it falls more than 256 events behind, the oldest events are dropped and
 // replaced by a [Lagged] event.
 func (g *handle) Events(ctx context.Context) iter.Seq[Event] {
-	events := g.host.Events(ctx, g.done) // subscribe before the caller starts to iterate
+	events := g.host.Events.Subscribe(ctx, g.done) // subscribe before the caller starts to iterate
 	return func(yield func(Event) bool) {
 		for e := range events {
 			if !yield(eventOf(g.host.Names(), e)) {

@@ -93,7 +93,7 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 		if err := g.host.Err(); err != nil {
 			return none, notApplied(op, err)
 		}
-		if err := g.host.AwaitReplay(ctx); err != nil {
+		if err := g.host.Replay.Await(ctx, g.host.Done()); err != nil {
 			return none, g.queryWaitError(op, err)
 		}
 		res, err := g.adapter.query(ctx, g.host.Done(), q)
@@ -102,10 +102,10 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 		}
 		return res, nil
 	case Strong:
-		if !g.host.Traces(ctx) {
+		if !g.host.Tracer.Traces(ctx) {
 			return g.strongQuery(ctx, op, q, nil)
 		}
-		span := g.host.StartSpan(ctx, "query", 0)
+		span := g.host.Tracer.StartSpan(ctx, "query", 0)
 		res, err := g.strongQuery(ctx, op, q, span)
 		span.End(spanOutcome(err), err)
 		return res, err

@@ -24,7 +24,7 @@ func (g *handle) admitLargeCall(ctx context.Context, op string, commands []byte,
 	if !needsFormat && len(commands) <= sizelimit.Previous {
 		return nil
 	}
-	if blockers := g.host.Types().PreviousRelease(s); blockers != "" {
+	if blockers := g.host.Types.PreviousRelease(s); blockers != "" {
 		return &callError{op: op, outcome: ErrTooLarge,
 			note: "the limit is 1 MiB, and 256 KiB for a job's result, because " + blockers + "; upgrade all members"}
 	}
@@ -62,7 +62,7 @@ func (g *handle) allowLargeValues(ctx context.Context, op string) error {
 	case failure != core.FailedOffline && !errors.Is(err, context.DeadlineExceeded):
 		return notApplied(op, err)
 	}
-	if blockers := g.host.Types().Disconnected(s); s.Online && blockers != "" {
+	if blockers := g.host.Types.Disconnected(s); s.Online && blockers != "" {
 		return &callError{op: op, outcome: unknownReleaseError{}, note: blockers + " and may run v0.14; start or remove the missing members"}
 	}
 	return g.annotateError(callFailure(op, core.FailedOffline, nil))

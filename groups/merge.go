@@ -180,7 +180,7 @@ func (d *Divergence[C]) fill(c codec.Codec[C], items []core.Item) {
 // oldest first. They are kept only in memory, even with a durable log, so read them when the [Diverged] event arrives.
 func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	var out []Divergence[C]
-	for _, n := range g.host.Divergences() {
+	for _, n := range g.host.Divergences.List() {
 		d := Divergence[C]{From: host.HistoryName(n.From), Into: host.HistoryName(n.Into), First: 1}
 		d.fill(g.adapter.payloads.codec, n.Items)
 		d.Snapshot = g.divergedState(n)

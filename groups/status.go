@@ -213,7 +213,7 @@ func (g *handle) Committed() Index { return Index(g.host.Applied()) }
 // Members returns all members, including this one, sorted by peer id. It is empty until this member has joined.
 func (g *handle) Members() []Member {
 	s := g.host.State()
-	return members(g.host, s, g.host.Types().Next(s))
+	return members(g.host, s, g.host.Types.Next(s))
 }
 
 // Bonds returns the established bonds, sorted by peer id.
@@ -222,7 +222,7 @@ func (g *handle) Bonds() []Bond { return wantBonds(g.host, g.host.State()) }
 // Status returns this member's view of the group. It also works after the group is closed.
 func (g *handle) Status() Status {
 	s := g.host.State()
-	next := g.host.Types().Next(s)
+	next := g.host.Types.Next(s)
 	st := Status{
 		role:      g.host.RoleName(s),
 		names:     g.host.Names(),
@@ -278,7 +278,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Lost:       g.Lost(s, &m),
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
-			Outdated:   g.Types().Blocker(s, m.Peer, next) != "",
+			Outdated:   g.Types.Blocker(s, m.Peer, next) != "",
 		})
 	}
 	return out

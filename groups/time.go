@@ -26,7 +26,7 @@ import (
 // misses the leader's corrections. Unless messages are delayed, the result is at most a few milliseconds ahead. After
 // the first command it never decreases, unless the member switches to another history. A member that has not received a
 // message since it started returns the time of the last command that it has applied, or the zero time if there is none.
-func (g *handle) Time() time.Time { return g.host.Now() }
+func (g *handle) Time() time.Time { return g.host.Clock.Now() }
 
 // AdvanceTime makes a group's time that is behind jump to the wall clocks, and waits until the new time is committed. It
 // does nothing if the time is within a minute of this node's clock. The jump cannot be undone, and everything that

@@ -49,12 +49,12 @@ func (g *handle) awaitTypeChange(ctx context.Context, op string, types wire.Type
 	defer cancel()
 	changed := func(s *host.State) bool { return s.Policy.Types != "" && s.Policy.Types != types }
 	s, err := g.host.WaitState(waitCtx, g.done, func(s *host.State) bool {
-		return changed(s) || !g.options.waitForUpgrade && s.Online && g.host.Types().Blockers(s) != ""
+		return changed(s) || !g.options.waitForUpgrade && s.Online && g.host.Types.Blockers(s) != ""
 	})
 	if err == nil && changed(s) {
 		return s.Policy.Types, nil
 	}
-	e := &callError{op: op, outcome: ErrUnsupportedByMember, cause: errors.New(trimCodecError(unsupported)), note: g.host.Types().Blockers(s)}
+	e := &callError{op: op, outcome: ErrUnsupportedByMember, cause: errors.New(trimCodecError(unsupported)), note: g.host.Types.Blockers(s)}
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:

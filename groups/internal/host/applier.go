@@ -230,7 +230,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 // applyPart applies items that have the given number of commands and bytes. It returns false if the group has failed.
 func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) bool {
 	var start time.Time
-	if a.traced.Load() > 0 {
+	if a.Tracer.hasLocal() {
 		start = time.Now()
 	}
 	before, failed := a.svc.now(), false

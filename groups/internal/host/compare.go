@@ -104,7 +104,7 @@ func (s *State) leaderHasOtherProgram(commandType string) bool {
 
 func (l *loop) emitMismatch() {
 	text := l.State().Mismatch
-	l.events.emit(Event{Kind: StateDiverged, Reason: text})
+	l.Events.emit(Event{Kind: StateDiverged, Reason: text})
 	l.log.Error("state diverged", "reason", text, "manual", "docs/operate/divergence.md")
 }
 

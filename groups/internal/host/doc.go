@@ -30,6 +30,8 @@
 //	*Group                      on any goroutine; methods ending in Locked require Group.mu
 //	*directReads, *idleState    like *Group
 //	*roles, *supervisor         like *Group
+//	*leadCalls, *Replay         like *Group
+//	*Tracer                     on the loop; hasLocal and the exported methods like *Group
 //	*watchdog, *mergeCopies     like *Group
 //	*leaver, *groupStore        on any goroutine, unless the method states otherwise
 //	*tickGate                   on the loop and on the node's ticker

@@ -95,9 +95,9 @@ type Event struct {
 // maxQueuedEvents limits the queue of a subscriber.
 const maxQueuedEvents = 256
 
-// eventHub delivers events to subscribers through bounded queues. A subscriber that falls behind loses the oldest
+// EventHub delivers events to subscribers through bounded queues. A subscriber that falls behind loses the oldest
 // events and receives a Lagged event with their number.
-type eventHub struct {
+type EventHub struct {
 	mu     sync.Mutex // guards all following fields
 	subs   map[*subscriber]struct{}
 	closed bool
@@ -109,7 +109,7 @@ type subscriber struct {
 	ready  chan struct{} // buffered; signaled when an event is queued or the hub is closed
 }
 
-func (h *eventHub) emit(ev Event) {
+func (h *EventHub) emit(ev Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.closed {
@@ -117,7 +117,7 @@ func (h *eventHub) emit(ev Event) {
 	}
 }
 
-func (h *eventHub) emitLocked(ev Event) {
+func (h *EventHub) emitLocked(ev Event) {
 	if len(h.subs) == 0 {
 		return
 	}
@@ -135,7 +135,7 @@ func (h *eventHub) emitLocked(ev Event) {
 func (s *subscriber) wake() { chans.Signal(s.ready) }
 
 // close emits the final events. Subscriptions stop once their queues are drained.
-func (h *eventHub) close(last ...Event) {
+func (h *EventHub) close(last ...Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ev := range last {
@@ -148,7 +148,7 @@ func (h *eventHub) close(last ...Event) {
 }
 
 // next returns the subscriber's next event, which is a Lagged event if events were dropped.
-func (h *eventHub) next(s *subscriber) (ev Event, ok, closed bool) {
+func (h *EventHub) next(s *subscriber) (ev Event, ok, closed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.missed > 0 {
@@ -164,12 +164,11 @@ func (h *eventHub) next(s *subscriber) (ev Event, ok, closed bool) {
 	return ev, true, h.closed
 }
 
-// Events subscribes to the events that occur after the call. The sequence stops when ctx is done, done is closed or the
+// Subscribe returns the events that occur after the call. The sequence stops when ctx is done, done is closed or the
 // group stops; earlier events are still delivered. Breaking out of a loop loses no events, and the next loop continues
 // with the next event. Only one loop may run at a time. An unread subscription holds a bounded amount of memory until
 // ctx is done or the group stops.
-func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event] {
-	h := &g.events
+func (h *EventHub) Subscribe(ctx context.Context, done <-chan struct{}) iter.Seq[Event] {
 	s := &subscriber{ready: make(chan struct{}, 1)}
 	h.mu.Lock()
 	if h.subs == nil {
@@ -216,7 +215,7 @@ func (l *loop) report(before, after *State) {
 		}
 	}
 	if before.Leader != after.Leader {
-		l.events.emit(Event{Kind: LeaderChanged, Peer: after.Leader})
+		l.Events.emit(Event{Kind: LeaderChanged, Peer: after.Leader})
 		if after.Leader.IsZero() {
 			l.log.Info("no leader", "term", after.Term)
 		} else {
@@ -229,7 +228,7 @@ func (l *loop) report(before, after *State) {
 			kind = WentOnline
 		}
 		reason := l.quorumReason(after, nil).Text
-		l.events.emit(Event{Kind: kind, Reason: reason})
+		l.Events.emit(Event{Kind: kind, Reason: reason})
 		if after.Online {
 			l.log.Info(kind.String(), "index", after.Committed)
 		} else {
@@ -251,13 +250,13 @@ func (l *loop) report(before, after *State) {
 		delete(old, m.ID)
 		switch {
 		case !known:
-			l.events.emit(Event{Kind: MemberJoined, Peer: m.Peer})
+			l.Events.emit(Event{Kind: MemberJoined, Peer: m.Peer})
 			l.log.Log(context.Background(), memberLevel(&m), "member joined", "peer", m.Peer, "voter", m.Voter)
 		case m.Voter && !was.Voter:
-			l.events.emit(Event{Kind: MemberPromoted, Peer: m.Peer})
+			l.Events.emit(Event{Kind: MemberPromoted, Peer: m.Peer})
 			l.log.Info("member promoted", "peer", m.Peer)
 		case !m.Voter && was.Voter:
-			l.events.emit(Event{Kind: MemberDemoted, Peer: m.Peer})
+			l.Events.emit(Event{Kind: MemberDemoted, Peer: m.Peer})
 			l.log.Info("member demoted", "peer", m.Peer)
 		case m.Reachable != was.Reachable && m.ID != after.Member:
 			if m.Reachable {
@@ -269,7 +268,7 @@ func (l *loop) report(before, after *State) {
 	}
 	for _, m := range before.Members {
 		if _, gone := old[m.ID]; gone {
-			l.events.emit(Event{Kind: MemberLeft, Peer: m.Peer})
+			l.Events.emit(Event{Kind: MemberLeft, Peer: m.Peer})
 			l.log.Log(context.Background(), memberLevel(&m), "member left", "peer", m.Peer)
 		}
 	}
@@ -296,15 +295,15 @@ const (
 	maxDivergedStates = 2  // records that keep their state, which may be large
 )
 
-// divergences holds the most recent divergence records, oldest first. The zero value is ready for use.
-type divergences struct {
+// Divergences holds the most recent divergence records, oldest first. The zero value is ready for use.
+type Divergences struct {
 	mu     sync.Mutex // guards all following fields
 	all    []*DivergenceRecord
 	closed bool
 }
 
 // add appends a record and evicts the oldest records and states beyond the limits.
-func (d *divergences) add(u *DivergenceRecord) {
+func (d *Divergences) add(u *DivergenceRecord) {
 	d.mu.Lock()
 	var dropped []*DivergenceRecord
 	if len(d.all) >= maxDivergences {
@@ -336,7 +335,7 @@ func dropStates(all []*DivergenceRecord) {
 }
 
 // close releases all states but keeps the commands.
-func (d *divergences) close() {
+func (d *Divergences) close() {
 	d.mu.Lock()
 	d.closed = true
 	all := slices.Clone(d.all)
@@ -344,8 +343,8 @@ func (d *divergences) close() {
 	dropStates(all)
 }
 
-// list returns all records.
-func (d *divergences) list() []*DivergenceRecord {
+// List returns all records, oldest first.
+func (d *Divergences) List() []*DivergenceRecord {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.all)

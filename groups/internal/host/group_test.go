@@ -461,10 +461,10 @@ func TestWaitApplied(t *testing.T) {
 func TestEventsLag(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
-	evs := g.Events(t.Context(), nil)
+	evs := g.Events.Subscribe(t.Context(), nil)
 	const extra = 10
 	for range maxQueuedEvents + extra {
-		g.events.emit(Event{Kind: BondUp})
+		g.Events.emit(Event{Kind: BondUp})
 	}
 	g.stop(context.Background())
 	var got []Event
@@ -500,7 +500,7 @@ func TestStateIsPublishedBeforeResults(t *testing.T) {
 	defer cancel()
 	var heard atomic.Uint64 // lowest term in the state at any event
 	heard.Store(1 << 60)
-	events := g.Events(ctx, nil)
+	events := g.Events.Subscribe(ctx, nil)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for range events {

@@ -83,7 +83,7 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 			return
 		}
 		l.metrics.divergedCommands.Add(ev.Commands)
-		l.divergences.add(u)
+		l.Divergences.add(u)
 		log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
 	case core.EventForked, core.EventFollowed:
 		ev.Kind = Forked
@@ -118,7 +118,7 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		}
 		l.clearOutage()
 	}
-	l.events.emit(ev)
+	l.Events.emit(ev)
 }
 
 // keepsState reports whether an event asks for the final state of a history that has commands that the winner lacks.
@@ -148,9 +148,6 @@ func (l *loop) clearOutage() {
 	l.state.update(func(*State) { l.metrics.quorumLost.Set(0) })
 	l.outage = outage{}
 }
-
-// Divergences returns the most recent divergence records, oldest first.
-func (g *Group) Divergences() []*DivergenceRecord { return g.divergences.list() }
 
 // Request passes a request to the engine and waits for the response. If it stops waiting for one of the reasons of
 // WaitState or because the loop stays blocked, it returns a *NoResponseError, and the engine may still act on the request.

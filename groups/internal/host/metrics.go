@@ -74,7 +74,7 @@ type groupMetrics struct {
 	lagging, blocked                                 metric.Number
 	slow, disk                                       metric.Number // seconds
 
-	clock atomic.Pointer[groupClock] // nil once the group has stopped
+	clock atomic.Pointer[Clock]      // nil once the group has stopped
 	drops atomic.Pointer[dropReport] // see mergeCopies.drops
 
 	calls     [len(outcomes)]metric.Number

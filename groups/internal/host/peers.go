@@ -207,7 +207,7 @@ func (g *Group) Listed(peers []id.PeerID) {
 // Rejected implements bond.Sink.
 func (g *Group) Rejected(peer id.PeerID, r bond.Rejection) {
 	g.metrics.countRejection(r.Code.Label())
-	g.events.emit(Event{Kind: PeerRefused, Peer: peer, Reason: r.String()})
+	g.Events.emit(Event{Kind: PeerRefused, Peer: peer, Reason: r.String()})
 	g.log.Warn("no bond", "peer", peer, "reason", r.String())
 }
 

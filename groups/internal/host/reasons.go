@@ -274,7 +274,7 @@ func (g *Group) notes(s *State) reason.List {
 	notes.Add(status.CodeZoneMissing, placed.missingZoneNote())
 	notes.Add(status.CodeNoPreferredLeader, placed.preferredLeaderNote())
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
-	notes.Add(status.CodeMembersOutdated, g.types.note(s))
+	notes.Add(status.CodeMembersOutdated, g.Types.note(s))
 	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // A roll-out of another number is no mistake.
 		notes.Add(status.CodeSettingsDiffer, diff)
 	}

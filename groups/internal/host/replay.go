@@ -2,20 +2,31 @@ package host
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
-// AwaitReplay waits until a restarted member has recovered the state in its store; see core.Output.Replayed. It fails if ctx is done
-// or the group stops first. After the replay, it costs one atomic load.
-func (g *Group) AwaitReplay(ctx context.Context) error {
-	if done := g.replayDone.Load(); done != nil {
-		return g.awaitReplay(ctx, *done)
+// Replay holds back queries until a restarted member has recovered the state in its store; see core.Output.Replayed.
+// It is safe for concurrent use.
+type Replay struct {
+	done atomic.Pointer[chan struct{}] // nil unless the replay is in progress
+}
+
+func (r *Replay) start()           { r.done.Store(new(make(chan struct{}))) }
+func (r *Replay) finish()          { close(*r.done.Swap(nil)) }
+func (r *Replay) inProgress() bool { return r.done.Load() != nil }
+
+// Await waits until the replay has finished. It fails if ctx is done or stopped is closed first. After the replay,
+// it costs one atomic load.
+func (r *Replay) Await(ctx context.Context, stopped <-chan struct{}) error {
+	if done := r.done.Load(); done != nil {
+		return awaitReplay(ctx, *done, stopped)
 	}
 	return nil
 }
 
-func (g *Group) awaitReplay(ctx context.Context, done <-chan struct{}) error {
+func awaitReplay(ctx context.Context, done, stopped <-chan struct{}) error {
 	if ctx.Value(grouphealth.SkipReplay{}) != nil {
 		return nil
 	}
@@ -27,7 +38,7 @@ func (g *Group) awaitReplay(ctx context.Context, done <-chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-g.done:
+	case <-stopped:
 		return ErrClosed
 	}
 }

@@ -183,7 +183,7 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 		l.catchUp.PartsFetched(ev.Missing)
 	case ev.Err != nil:
 		l.metrics.fetchesFailed.Inc()
-		l.events.emit(Event{Kind: FetchFailed, Reason: ev.Err.Error()})
+		l.Events.emit(Event{Kind: FetchFailed, Reason: ev.Err.Error()})
 		l.log.Warn("could not fetch the state of the group", "err", ev.Err)
 		if l.snapshots.Fetching(ev.ID) {
 			l.catchUp.FetchFailed(ev.Err, ev.Index)
@@ -194,7 +194,7 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 		}
 		l.metrics.fetchTimes().observe(ev.Took, firstFetchBucket)
 		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Duration(ev.Took))
-		l.events.emit(Event{Kind: StateFetched, Reason: text})
+		l.Events.emit(Event{Kind: StateFetched, Reason: text})
 		l.log.Info("fetched the state of the group", "what", text)
 	}
 }

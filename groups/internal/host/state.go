@@ -217,7 +217,7 @@ func (l *loop) publish(status *core.Status) {
 		l.metrics.updateStatus(&before, &s.Status) // inside update, so that it cannot run after markStopped
 		l.metrics.lagging.Set(oneIf(s.Lag != core.NotLagging))
 		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, l.Group}.zoneNote() != ""))
-		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
+		l.metrics.upgradeBlocked.Set(oneIf(l.Types.note(s) != ""))
 	})
 	if before == after {
 		return
@@ -260,7 +260,7 @@ func (l *loop) bondsChanged() {
 	l.state.update(func(s *State) {
 		s.Bonds = infos
 		l.metrics.bonds.Set(int64(len(infos)))
-		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
+		l.metrics.upgradeBlocked.Set(oneIf(l.Types.note(s) != ""))
 	})
 }
 
@@ -288,7 +288,7 @@ const (
 
 func (g *Group) describe() status.Group {
 	s := g.State()
-	table, next := g.svc.names, g.types.Next(s)
+	table, next := g.svc.names, g.Types.Next(s)
 	reason, notes := g.offlineReason(s), g.notes(s)
 	out := status.Group{
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
@@ -311,7 +311,7 @@ func (g *Group) describe() status.Group {
 	for _, m := range s.Members {
 		x := status.Member{
 			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable, Zone: m.Zone,
-			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.types.Blocker(s, m.Peer, next) != "", Lost: g.Lost(s, &m),
+			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.Types.Blocker(s, m.Peer, next) != "", Lost: g.Lost(s, &m),
 		}
 		if m.Preference != core.Normal {
 			x.Preference = preferenceNames[m.Preference]

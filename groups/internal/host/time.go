@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// groupClock publishes the engine's latest group clock to callers.
-type groupClock struct {
+// Clock publishes the engine's latest group clock to callers.
+type Clock struct {
 	monotonic *monotime.Clock
 	current   atomic.Pointer[clock.Clock]
 }
@@ -29,7 +29,7 @@ func readClocks(monotonic *monotime.Clock) clock.Reading {
 
 // update stores the engine's clock. A running clock is not replaced by a stopped clock, so a member that rejoins as a
 // new member keeps its previous estimate.
-func (c *groupClock) update(now clock.Clock) {
+func (c *Clock) update(now clock.Clock) {
 	was := c.current.Load()
 	if was != nil && was.Running() && !now.Running() {
 		return
@@ -40,21 +40,22 @@ func (c *groupClock) update(now clock.Clock) {
 	}
 }
 
-// now returns the group time and whether it is known. If it is unknown, now returns the time of the latest command.
-func (c *groupClock) now() (t clock.Time, known bool) {
+// Now returns this member's estimate of the group time. While the clock is stopped, that is the time of the latest
+// command. It returns the zero Time if the member has no estimate.
+func (c *Clock) Now() time.Time {
 	at := c.current.Load()
 	if at == nil {
-		return 0, false
+		return time.Time{}
 	}
 	if !at.Running() {
-		return at.Now(0), false
+		return at.Now(0).UTC()
 	}
 	now, _ := c.monotonic.Read()
-	return at.Now(now), true
+	return at.Now(now).UTC()
 }
 
 // offset returns how far the group time is ahead of the node's wall clock, and whether the group time is known.
-func (c *groupClock) offset() (ahead time.Duration, known bool) {
+func (c *Clock) offset() (ahead time.Duration, known bool) {
 	at, now := c.current.Load(), readClocks(c.monotonic)
 	if at == nil || !at.Running() || now.Wall == 0 {
 		return 0, false
@@ -81,13 +82,13 @@ func atBackup(g *Group, s *State) bool {
 	return s.Ancestry.Seeded() && g.cfg.Predecessor.IsZero() && g.Applied() <= s.Ancestry.Parents[0].Commands
 }
 
-// reportedOffset is like [groupClock.offset], but treats the time as unknown while a restored group is starting. Its time
+// reportedOffset is like [Clock.offset], but treats the time as unknown while a restored group is starting. Its time
 // is behind until a second voter confirms the clock.
 func reportedOffset(g *Group, s *State) (ahead time.Duration, known bool) {
 	if !s.Online && atBackup(g, s) {
 		return 0, false
 	}
-	return g.clock.offset()
+	return g.Clock.offset()
 }
 
 // checkTime runs on each tick. It logs when the group time starts or stops differing from the node's clock, and stores
@@ -143,10 +144,4 @@ func (g *Group) FencingToken(ctx context.Context, done <-chan struct{}) (uint64,
 		g.log.Warn("starting the function of Lead, although the function of an earlier leader has not returned in time", "peer", g.svc.node.Names.Describe(q.Overlaps))
 	}
 	return uint64(q.Token), nil
-}
-
-// Now returns this member's estimate of the group time, or the zero Time if it has none.
-func (g *Group) Now() time.Time {
-	t, _ := g.clock.now()
-	return t.UTC()
 }

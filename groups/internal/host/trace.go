@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -22,36 +23,44 @@ const (
 	traceTimeout = time.Minute
 )
 
+// Tracer traces the calls and strong reads of a group. Its exported methods are safe for concurrent use.
+type Tracer struct {
+	node  *tracing.Tracer // nil if the node does not trace
+	cfg   *GroupConfig
+	local atomic.Int32  // number of traced local calls and reads in flight
+	calls []*wire.Trace // traced calls that this member may propose; only the loop uses it
+}
+
 // Span traces a local call or strong read.
 type Span struct {
 	*wire.Trace              // timestamps of a call
 	Confirmed   tracing.Mark // time at which the leader confirmed a read
 
-	group *Group
-	ctx   context.Context
-	span  trace.Span
+	tracer *Tracer
+	ctx    context.Context
+	span   trace.Span
 }
 
 // Traces reports whether calls with this context are traced.
-func (g *Group) Traces(ctx context.Context) bool { return g.svc.node.Tracer.Traces(ctx) }
+func (tr *Tracer) Traces(ctx context.Context) bool { return tr.node.Traces(ctx) }
 
 // StartSpan starts a span that is named after the operation and the group, unless the context provides a name.
-func (g *Group) StartSpan(ctx context.Context, what string, commands int) *Span {
-	name, attrs := tracing.Operation(ctx, what+" "+g.cfg.label())
-	attrs = append(attrs[:len(attrs):len(attrs)], attribute.String("mosaik.group", g.cfg.label()))
+func (tr *Tracer) StartSpan(ctx context.Context, what string, commands int) *Span {
+	name, attrs := tracing.Operation(ctx, what+" "+tr.cfg.label())
+	attrs = append(attrs[:len(attrs):len(attrs)], attribute.String("mosaik.group", tr.cfg.label()))
 	if commands > 0 {
 		attrs = append(attrs, attribute.Int("mosaik.commands", commands))
 	}
-	s := &Span{Trace: new(wire.Trace), group: g}
-	s.ctx, s.span = g.svc.node.Tracer.Start(ctx, name, trace.SpanKindClient, trace.WithAttributes(attrs...))
+	s := &Span{Trace: new(wire.Trace), tracer: tr}
+	s.ctx, s.span = tr.node.Start(ctx, name, trace.SpanKindClient, trace.WithAttributes(attrs...))
 	s.Parent.SpanContext = s.span.SpanContext()
-	g.traced.Add(1)
+	tr.local.Add(1)
 	return s
 }
 
 // End ends the span. kind is a low-cardinality name for err, and is empty if there was no error.
 func (s *Span) End(kind string, err error) {
-	s.group.traced.Add(-1)
+	s.tracer.local.Add(-1)
 	s.Completed.Set()
 	tracing.AddEvents(s.span,
 		tracing.Event{Name: "sent to the leader", At: s.Sent.Time()},
@@ -61,7 +70,7 @@ func (s *Span) End(kind string, err error) {
 		tracing.Event{Name: "confirmed by the leader", At: s.Confirmed.Time()},
 	)
 	if end := s.Applied.Time(); !end.IsZero() {
-		_, apply := s.group.svc.node.Tracer.Start(s.ctx, "apply "+s.group.cfg.label(), trace.SpanKindInternal, trace.WithTimestamp(s.Applying.Time()))
+		_, apply := s.tracer.node.Start(s.ctx, "apply "+s.tracer.cfg.label(), trace.SpanKindInternal, trace.WithTimestamp(s.Applying.Time()))
 		apply.End(trace.WithTimestamp(end))
 	}
 	if kind != "" {
@@ -107,30 +116,36 @@ func traceApplied(items []core.Item, start time.Time) {
 	}
 }
 
-// traceForward starts tracing the calls that another member has forwarded to this leader.
-func (l *loop) traceForward(m *wire.Forward) {
-	if !m.Traced || l.svc.node.Tracer == nil {
+// addForwarded starts tracing the calls that another member has forwarded to this leader.
+func (tr *Tracer) addForwarded(m *wire.Forward) {
+	if !m.Traced || tr.node == nil {
 		return
 	}
 	for i := range m.Items {
 		if t := m.Items[i].Trace; t != nil {
 			t.Received.Set()
-			l.trace(t)
+			tr.add(t)
 		}
 	}
 }
 
-func (l *loop) trace(t *wire.Trace) {
-	if len(l.traces) < maxTraces {
-		l.traces = append(l.traces, t)
+func (tr *Tracer) add(t *wire.Trace) {
+	if len(tr.calls) < maxTraces {
+		tr.calls = append(tr.calls, t)
 	}
 }
 
-// updateTraces records the progress of traced calls in the last flush, and records the leader's spans of finished
-// calls. It runs after each flush while any call is traced.
-func (l *loop) updateTraces() {
+// hasLocal reports whether a local call or read is being traced.
+func (tr *Tracer) hasLocal() bool { return tr.local.Load() > 0 }
+
+// isActive reports whether any call is being traced. Only the loop calls it.
+func (tr *Tracer) isActive() bool { return len(tr.calls) > 0 || tr.hasLocal() }
+
+// update records the progress of traced calls in a flush, and records the leader's spans of finished calls. role is the
+// member's role after that flush.
+func (tr *Tracer) update(out *core.Output, role core.Role) {
 	committed := core.Index(0)
-	for _, run := range l.out.Apply {
+	for _, run := range out.Apply {
 		for i := range run.Items {
 			if c := run.Items[i].Call; c != nil && c.Trace != nil {
 				c.Trace.Committed.Set()
@@ -140,9 +155,9 @@ func (l *loop) updateTraces() {
 			committed = run.Items[n-1].First + core.Index(run.Items[n-1].Count) - 1
 		}
 	}
-	leads := l.State().Role == core.RoleLeader && !l.out.Reset
-	inFlight := l.traces[:0]
-	for _, t := range l.traces {
+	leads := role == core.RoleLeader && !out.Reset
+	inFlight := tr.calls[:0]
+	for _, t := range tr.calls {
 		if t.Index != 0 {
 			t.Proposed.Set()
 		}
@@ -152,23 +167,23 @@ func (l *loop) updateTraces() {
 				inFlight = append(inFlight, t)
 			}
 		case t.Index != 0 && t.Index <= committed:
-			l.recordTrace(t, "committed")
+			tr.record(t, "committed")
 		case !leads:
-			l.recordTrace(t, "leadership lost")
+			tr.record(t, "leadership lost")
 		case time.Since(received) < traceTimeout: // an older call was a duplicate of a call in the log
 			inFlight = append(inFlight, t)
 		}
 	}
-	clear(l.traces[len(inFlight):])
-	l.traces = inFlight
+	clear(tr.calls[len(inFlight):])
+	tr.calls = inFlight
 }
 
-// recordTrace records the leader's span for a forwarded call.
-func (l *loop) recordTrace(t *wire.Trace, end string) {
+// record records the leader's span for a forwarded call.
+func (tr *Tracer) record(t *wire.Trace, end string) {
 	start, now := t.Received.Time(), time.Now()
-	l.svc.node.Tracer.Record(tracing.FinishedSpan{
-		Parent: t.SpanContext, Name: "commit " + l.cfg.label(), Kind: trace.SpanKindServer, Start: start, End: now,
+	tr.node.Record(tracing.FinishedSpan{
+		Parent: t.SpanContext, Name: "commit " + tr.cfg.label(), Kind: trace.SpanKindServer, Start: start, End: now,
 		Events:     []tracing.Event{{Name: "proposed", At: t.Proposed.Time()}, {Name: end, At: now}},
-		Attributes: []attribute.KeyValue{attribute.String("mosaik.group", l.cfg.label())},
+		Attributes: []attribute.KeyValue{attribute.String("mosaik.group", tr.cfg.label())},
 	})
 }

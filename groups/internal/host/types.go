@@ -18,9 +18,6 @@ type CommandTypes struct {
 	names *names.Table
 }
 
-// Types returns the comparison of command types for this member.
-func (g *Group) Types() *CommandTypes { return &g.types }
-
 // Next returns the command type of the newest program among the members, if the group does not accept all commands
 // of that type yet. Otherwise it returns an empty string.
 func (ct *CommandTypes) Next(s *State) (next string) {

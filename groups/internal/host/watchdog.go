@@ -74,10 +74,10 @@ func (w *watchdog) blockLocked(now time.Duration) {
 		g.metrics.lagging.Set(0)
 	})
 	if !before.Leader.IsZero() {
-		g.events.emit(Event{Kind: LeaderChanged})
+		g.Events.emit(Event{Kind: LeaderChanged})
 	}
 	if before.Online {
-		g.events.emit(Event{Kind: WentOffline, Reason: blockedReason})
+		g.Events.emit(Event{Kind: WentOffline, Reason: blockedReason})
 	}
 	g.roles.wg.Go(func() { g.log.Warn(blockedReason, "code", status.CodeMemberBlocked) }) // a warning waits for the handler
 }
