@@ -85,7 +85,7 @@ func (g *handle) quorumSilence() (time.Duration, bool) { return g.host.QuorumSil
 // its quorum, which a follower cannot measure.
 func (g *handle) delay() grouphealth.Delay {
 	s := g.host.State()
-	d := grouphealth.Delay{Transferring: g.host.Transferring(), Sync: g.host.SyncDelay()}
+	d := grouphealth.Delay{Transferring: g.host.State().Transferring(), Sync: g.host.SyncDelay()}
 	d.QuorumSync = min(d.Sync, 2*s.QuorumSync) // the announced latencies are rounded down by up to a half
 	voters := make([]time.Duration, 0, 8)
 	for _, m := range s.Members {

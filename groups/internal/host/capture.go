@@ -200,7 +200,7 @@ func awaitCaughtUp(ctx context.Context, g *Group) error {
 		attempt, cancel := context.WithTimeout(ctx, prepareTimeout)
 		_, err := g.AwaitRead(attempt, NewRead())
 		cancel()
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || !g.Transferring() {
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || !g.State().Transferring() {
 			return err
 		}
 	}

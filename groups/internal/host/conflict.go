@@ -72,7 +72,8 @@ func (s *Service) bootstrapPeers() (peers []id.PeerID) {
 }
 
 // conflictRemedy returns the end of a message about a conflict, which says how to resolve it. It is the same on both sides.
-func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
+// networkName is empty if it is unknown.
+func (s *State) conflictRemedy(c core.Conflict, networkName string) string {
 	if c.Keep.IsZero() {
 		return "" // this member has joined neither history
 	}
@@ -80,7 +81,7 @@ func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
 	if keep == drop {
 		drop = HistoryName(s.HistoryID)
 	}
-	network := diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK"))
+	network := diagnose.ShellQuote(cmp.Or(networkName, "NETWORK"))
 	if c.OneSided {
 		return fmt.Sprintf(`; start the missing members of %s, or run "mosaik recover %s --all" on a host that has it; `+
 			"%s has no writes, and then joins it", keep, network, drop)
@@ -94,11 +95,11 @@ func (g *Group) conflictRemedy(s *State, c core.Conflict) string {
 }
 
 // conflictRemedies returns the remedy for the first of the conflicts, or an empty string. The others follow once it is resolved.
-func (g *Group) conflictRemedies(s *State) string {
+func (s *State) conflictRemedies(networkName string) string {
 	if len(s.Conflicts) == 0 {
 		return ""
 	}
-	return g.conflictRemedy(s, s.Conflicts[0])
+	return s.conflictRemedy(s.Conflicts[0], networkName)
 }
 
 // reportConflicts logs each conflict when it appears and when it disappears.
@@ -106,7 +107,7 @@ func (l *loop) reportConflicts(before, after *State) {
 	was, now := before.ConflictNames(), after.ConflictNames()
 	for i, name := range now {
 		if !slices.Contains(was, name) {
-			text := core.ConflictCause(&after.Ancestry, after.Conflicts[i]) + l.conflictRemedy(after, after.Conflicts[i])
+			text := core.ConflictCause(&after.Ancestry, after.Conflicts[i]) + after.conflictRemedy(after.Conflicts[i], l.svc.node.NetworkName)
 			l.log.Error("history conflict: "+text, "history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[i].Peers[0])
 		}
 	}

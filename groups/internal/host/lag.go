@@ -8,11 +8,12 @@ import (
 )
 
 // lagNote explains why an online member stays behind its peers. It returns an empty string if the member is current.
-func (g *Group) lagNote(s *State) string {
+// syncLatency is the latency of the member's disk.
+func (s *State) lagNote(syncLatency time.Duration) string {
 	const prefix = "not ready: this member is seconds behind its peers, because "
 	switch s.Lag {
 	case core.LagDisk:
-		return prefix + describeSlowDisk(g.store.syncLatency())
+		return prefix + describeSlowDisk(syncLatency)
 	case core.LagApply:
 		return prefix + "Apply of its state machine is slow or blocked"
 	case core.LagLink:
@@ -34,7 +35,7 @@ func describeSlowDisk(latency time.Duration) string {
 func (l *loop) reportLag(before, after *State) {
 	switch was, is := before.Lag != core.NotLagging, after.Lag != core.NotLagging; {
 	case is && !was:
-		l.log.Warn("this member is lagging", "reason", l.lagNote(after))
+		l.log.Warn("this member is lagging", "reason", after.lagNote(l.store.syncLatency()))
 	case was && !is && after.Online:
 		l.log.Info("this member has caught up with its peers")
 	}

@@ -135,8 +135,7 @@ func (l *loop) discardObsolete(s *core.Status) {
 
 // Transferring reports whether calls may be waiting for a slow link to a voter, on which the group's data advances. It is
 // safe for concurrent use.
-func (g *Group) Transferring() bool {
-	s := g.State()
+func (s *State) Transferring() bool {
 	for _, m := range s.Members {
 		if m.Voter && slices.ContainsFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == m.Peer && b.bond.Transferring() }) {
 			return true

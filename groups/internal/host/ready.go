@@ -14,7 +14,7 @@ import (
 // not reached.
 func (g *Group) Ready(s *State) bool {
 	if s.Online {
-		return s.Lag == core.NotLagging && g.olderHistory(s) == nil && !s.AwaitsVote(g.svc.now())
+		return s.Lag == core.NotLagging && s.olderHistory(g.svc.seeds) == nil && !s.AwaitsVote(g.svc.now())
 	}
 	if s.Err != nil || s.Blocked != 0 {
 		return false // restarting other nodes would not help this member
@@ -23,8 +23,8 @@ func (g *Group) Ready(s *State) bool {
 }
 
 // voteNote explains a wait for a vote, unless the wait is as short as in any healthy start.
-func (g *Group) voteNote(s *State) string {
-	if now := g.svc.now(); !s.AwaitsVote(now) || now-s.Since < time.Second {
+func (s *State) voteNote(now time.Duration) string {
+	if !s.AwaitsVote(now) || now-s.Since < time.Second {
 		return ""
 	}
 	return "not ready: the group lacks a voter, and this new member has no vote yet"

@@ -53,7 +53,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		primary = g.quorumReason(s, rejected)
 	}
 	if primary.Code == status.CodeHistoryConflict {
-		primary.Text += g.conflictRemedies(s)
+		primary.Text += s.conflictRemedies(g.svc.node.NetworkName)
 	}
 	if load := g.snapshots.DescribeLoad(); load != "" {
 		primary.Text += "; " + load
@@ -225,16 +225,16 @@ func (g *Group) notes(s *State) reason.List {
 		return nil
 	}
 	var notes reason.List
-	older := g.olderHistoryNote(s)
+	older := s.olderHistoryNote(g.svc.seeds, g.Names())
 	notes.Add(status.CodeOlderHistory, older)
 	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(), g.copies.keptCopyNote(s)))
-	notes.Add(status.CodeMemberLagging, g.lagNote(s))
-	notes.Add(status.CodeVotePending, g.voteNote(s))
+	notes.Add(status.CodeMemberLagging, s.lagNote(g.store.syncLatency()))
+	notes.Add(status.CodeVotePending, s.voteNote(g.svc.now()))
 	for _, n := range s.Notes {
 		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply
 			n.Text = "history conflict: this history does not merge with " + strings.Join(s.ConflictNames(), ", ")
 		} else if n.Code == status.CodeHistoryConflict {
-			n.Text += g.conflictRemedies(s)
+			n.Text += s.conflictRemedies(g.svc.node.NetworkName)
 		}
 		notes = append(notes, n)
 	}
@@ -269,10 +269,10 @@ func (g *Group) notes(s *State) reason.List {
 	if r := timeNote(ahead); !r.IsZero() {
 		notes = append(notes, r)
 	}
-	placed := placement{s, g}
+	placed := placement{s, &g.cfg}
 	notes.Add(status.CodeZoneHoldsQuorum, placed.zoneNote())
 	notes.Add(status.CodeZoneMissing, placed.missingZoneNote())
-	notes.Add(status.CodeNoPreferredLeader, placed.preferredLeaderNote())
+	notes.Add(status.CodeNoPreferredLeader, placed.preferredLeaderNote(g.svc.node))
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
 	notes.Add(status.CodeMembersOutdated, g.Types.note(s))
 	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // A roll-out of another number is no mistake.

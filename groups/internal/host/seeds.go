@@ -9,6 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
@@ -70,12 +72,12 @@ func (l *loop) checkProvisional() {
 	if s.Role == core.RoleUnjoined || !l.store.currentNote().Provisional {
 		return
 	}
-	if l.confirmed(s) {
+	if s.confirmed(l.svc.seeds()) {
 		l.setProvisional(false)
 		return
 	}
 	for _, c := range s.Conflicts {
-		if !c.Older || l.olderHistory(l.State()) != nil {
+		if !c.Older || l.State().olderHistory(l.svc.seeds) != nil {
 			continue
 		}
 		if !slices.ContainsFunc(c.Peers, l.svc.seeds().Has) {
@@ -83,13 +85,12 @@ func (l *loop) checkProvisional() {
 			continue
 		}
 		_, after := l.state.update(func(s *State) { s.OlderHistory = &c })
-		l.log.Error(l.olderHistoryNote(after))
+		l.log.Error(after.olderHistoryNote(l.svc.seeds, l.Names()))
 	}
 }
 
 // confirmed reports whether all seeds and all expected members have joined this member's history.
-func (g *Group) confirmed(s *State) bool {
-	seeds := g.svc.seeds()
+func (s *State) confirmed(seeds agent.Seeds) bool {
 	if len(s.Conflicts) > 0 || len(s.Members) < s.Policy.Expect || seeds.Silent+seeds.Pooled > 0 {
 		return false
 	}
@@ -102,10 +103,10 @@ func (g *Group) confirmed(s *State) bool {
 }
 
 // olderHistory returns the older history that a seed holds, or nil. A disconnect does not change the result, because the
-// operator may stop that host in order to recover it.
-func (g *Group) olderHistory(s *State) *core.Conflict {
+// operator may stop that host in order to recover it. seeds is called only if a seed has held an older history.
+func (s *State) olderHistory(seeds func() agent.Seeds) *core.Conflict {
 	older := s.OlderHistory
-	if older == nil || g.confirmed(s) ||
+	if older == nil || s.confirmed(seeds()) ||
 		slices.ContainsFunc(s.Absorbed, func(a genesis.Absorption) bool { return a.Finalized && a.From == older.HistoryID }) {
 		return nil
 	}
@@ -113,12 +114,12 @@ func (g *Group) olderHistory(s *State) *core.Conflict {
 }
 
 // olderHistoryNote explains the result of olderHistory. It returns an empty string if that is nil.
-func (g *Group) olderHistoryNote(s *State) string {
-	older := g.olderHistory(s)
+func (s *State) olderHistoryNote(seeds func() agent.Seeds, peers *names.Table) string {
+	older := s.olderHistory(seeds)
 	if older == nil {
 		return ""
 	}
 	return fmt.Sprintf("not ready: this history, %s, was bootstrapped without the seed %s, which holds an older history; "+
 		`stop the nodes of this history and move their data directories away, run "mosaik recover" on that seed `+
-		"if it has no quorum, and start the nodes again", HistoryName(s.HistoryID), g.Names().Describe(older.Peers[0]))
+		"if it has no quorum, and start the nodes again", HistoryName(s.HistoryID), peers.Describe(older.Peers[0]))
 }

@@ -259,7 +259,7 @@ func (l *loop) setStuck(s *transfer.Stuck) {
 func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mailbox.window.blocked {
-		if g.mailbox.window.queue.Len() > 0 && g.Transferring() {
+		if g.mailbox.window.queue.Len() > 0 && g.State().Transferring() {
 			g.mailbox.window.lastProgress = now
 		}
 		if g.mailbox.window.pacing || g.mailbox.window.lastProgress > before { // a paced call waits until its deadline

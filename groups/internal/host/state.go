@@ -216,7 +216,7 @@ func (l *loop) publish(status *core.Status) {
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)
 		l.metrics.updateStatus(&before, &s.Status) // inside update, so that it cannot run after markStopped
 		l.metrics.lagging.Set(oneIf(s.Lag != core.NotLagging))
-		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, l.Group}.zoneNote() != ""))
+		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, &l.cfg}.zoneNote() != ""))
 		l.metrics.upgradeBlocked.Set(oneIf(l.Types.note(s) != ""))
 	})
 	if before == after {
@@ -294,7 +294,7 @@ func (g *Group) describe() status.Group {
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: reason.Text, Code: reason.Code,
 		Since:  g.Time(s.Since),
-		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: placement{s, g}.expectedVoters(),
+		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: placement{s, &g.cfg}.expectedVoters(),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{}, LastBackup: g.metrics.lastBackupTime(),
 		Type: names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),
@@ -361,21 +361,6 @@ func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[s
 	}
 }
 
-// memberStates approximates the leader's view of the members.
-func (g *Group) memberStates(s *State) []member.State {
-	all := make([]member.State, len(s.Members))
-	for i, m := range s.Members {
-		own := m.ID == s.Member
-		votesInMemory := (own && g.cfg.Engine.VoteInMemory) || (m.Voter && m.Zone != "") // such a voter counts for its zone
-		all[i] = member.State{
-			ID: uint64(m.ID), Voter: m.Voter, Observer: m.Preference == core.Observer, Durable: m.Durable, Zone: m.Zone,
-			Volatile: !m.Durable && !votesInMemory, Healthy: own || m.Reachable, Away: !own && !m.Reachable, CaughtUp: true,
-		}
-	}
-	member.PreferDurable(all)
-	return all
-}
-
 // RoleName returns the displayed role of this member. The engine has a single role for all non-voters, which RoleName
 // splits into three. An observer never votes, a spare can replace a lost voter, and a learner is catching up or about
 // to become a voter.
@@ -383,7 +368,7 @@ func (g *Group) RoleName(s *State) string {
 	if s.Role != core.RoleLearner {
 		return s.Role.String()
 	}
-	all, observes := g.memberStates(s), false
+	all, observes := placement{s, &g.cfg}.memberStates(), false
 	for _, m := range all {
 		observes = observes || m.ID == uint64(s.Member) && m.Observer
 	}
