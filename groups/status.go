@@ -208,7 +208,7 @@ func (g *handle) Leader() (PeerID, bool) {
 func (g *handle) IsLeader() bool { return isLeader(g.host.State()) }
 
 // Committed returns the index of the last command that this member has applied.
-func (g *handle) Committed() Index { return Index(g.host.Applied()) }
+func (g *handle) Committed() Index { return Index(g.host.Progress.Applied()) }
 
 // Members returns all members, including this one, sorted by peer id. It is empty until this member has joined.
 func (g *handle) Members() []Member {

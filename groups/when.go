@@ -115,7 +115,7 @@ func isLeader(s *host.State) bool { return s.Role == core.RoleLeader }
 
 // Committed returns a [Watch] for the index of the last command that this member has applied.
 func (w *When) Committed() Watch {
-	from, reverted := w.host.Position()
+	from, reverted := w.host.Progress.Position()
 	return Watch{when: w, from: from, reverted: reverted}
 }
 
@@ -129,7 +129,7 @@ type Watch struct {
 
 // Reaches waits until the index is at least i. A weak query then sees the effect of command i.
 func (w Watch) Reaches(ctx context.Context, i Index) error {
-	err := w.when.host.WaitApplied(ctx, w.when.done, core.Index(i))
+	err := w.when.host.Progress.WaitApplied(ctx, w.when.done, core.Index(i))
 	if err != nil {
 		return w.when.waitError(fmt.Sprintf("index %d is committed", i), err, w.when.host.State())
 	}
@@ -141,7 +141,7 @@ func (w Watch) Advanced(ctx context.Context) (Index, error) {
 	if err := w.Reaches(ctx, Index(w.from)+1); err != nil {
 		return 0, err
 	}
-	return Index(w.when.host.Applied()), nil
+	return Index(w.when.host.Progress.Applied()), nil
 }
 
 // Changed waits until the index differs from when the Watch was created, and returns the new index.
@@ -157,9 +157,9 @@ func (w Watch) Reverted(ctx context.Context) (Index, error) {
 }
 
 func (w Watch) waitMoved(ctx context.Context, what string, forward bool) (Index, error) {
-	err := w.when.host.WaitIndexChange(ctx, w.when.done, w.from, w.reverted, forward)
+	err := w.when.host.Progress.WaitIndexChange(ctx, w.when.done, w.from, w.reverted, forward)
 	if err != nil {
 		return 0, w.when.waitError(what, err, w.when.host.State())
 	}
-	return Index(w.when.host.Applied()), nil
+	return Index(w.when.host.Progress.Applied()), nil
 }

@@ -182,7 +182,7 @@ func (a *applier) execute(task *applyTask) bool {
 		a.supervisor.fail(err)
 		return false
 	}
-	a.progress.reset()
+	a.Progress.reset()
 	if a.State().Online { // already caught up with the new history
 		a.publishReset()
 	}
@@ -220,7 +220,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		a.snapshots.Hash(run.Hash)
 	}
 	run.Release()
-	a.progress.markApplied(epoch, run.RaftIndex)
+	a.Progress.markApplied(epoch, run.RaftIndex)
 	a.mu.Lock()
 	a.applyQueue.markApplied(epoch, run.RaftIndex)
 	a.mu.Unlock()
@@ -279,7 +279,7 @@ func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core
 
 	a.svc.node.Memory.Add(bytes + commands*entryMemory)
 	a.snapshots.ReleasePreReset()
-	a.progress.advance(user)
+	a.Progress.advance(user)
 	a.metrics.countApplied(commands, user)
 	if local {
 		a.publishReset() // callers must be able to read their own writes
@@ -348,7 +348,7 @@ func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 		a.supervisor.fail(err)
 		return false
 	}
-	a.progress.advance(in.UserIndex)
+	a.Progress.advance(in.UserIndex)
 	a.metrics.committed.Set(int64(in.UserIndex))
 	a.reachMarks(in.UserIndex)
 	return true

@@ -87,7 +87,7 @@ func (d *directReads) handleResponseLocked(from *bond.Bond, m *wire.Raft) bool {
 		if d.resuming > 0 {
 			r.round = d.rounds
 		}
-		d.g.progress.serve(r, d.index) // with the lock held, so that a change of history resubmits the read
+		d.g.Progress.serve(r, d.index) // with the lock held, so that a change of history resubmits the read
 	}
 	d.reads = recycle(d.reads)
 	d.startRoundLocked()

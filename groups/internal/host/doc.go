@@ -56,7 +56,8 @@
 //	applier.go, runs.go         the apply queue and the applier; batches for a state machine that flushes
 //	statemachine.go             the state machine interface, its panics and its slow calls
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
-//	calls.go, direct.go         calls, strong reads and the applied index
+//	calls.go, direct.go         calls and strong reads
+//	progress.go                 the applied index, and the callers that wait for it
 //	directory.go, peers.go      the catalog for the mesh, and events from the mesh
 //	ticker.go, watchdog.go      ticks, and the detection of a blocked loop
 //	quiesce.go, parking.go      idle groups

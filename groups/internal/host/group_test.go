@@ -43,7 +43,7 @@ func TestCallsAreAppliedInOrder(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if got, want := g.Applied(), core.Index(senders*each); got != want {
+	if got, want := g.Progress.Applied(), core.Index(senders*each); got != want {
 		t.Fatalf("applied %d commands, want %d", got, want)
 	}
 	next := make([]uint64, senders)
@@ -266,8 +266,8 @@ func TestPanicInApply(t *testing.T) {
 	close(release)
 	g.tickOrPark(0, false, new(bond.PulseBatch))
 	wg.Wait()
-	if calls[0].Failure != 0 || g.Applied() != 1 {
-		t.Errorf("the call before the poison: failure %d, %d commands applied", calls[0].Failure, g.Applied())
+	if calls[0].Failure != 0 || g.Progress.Applied() != 1 {
+		t.Errorf("the call before the poison: failure %d, %d commands applied", calls[0].Failure, g.Progress.Applied())
 	}
 	for i, c := range calls[1:] {
 		var p *testPanic
@@ -366,8 +366,8 @@ func TestStop(t *testing.T) {
 			failed++
 		}
 	}
-	if applied+failed != 3 || core.Index(applied) != g.Applied() {
-		t.Fatalf("%d calls succeeded and %d failed as closed, %d commands were applied", applied, failed, g.Applied())
+	if applied+failed != 3 || core.Index(applied) != g.Progress.Applied() {
+		t.Fatalf("%d calls succeeded and %d failed as closed, %d commands were applied", applied, failed, g.Progress.Applied())
 	}
 	g.stop(context.Background()) // a second stop is harmless
 }
@@ -393,8 +393,8 @@ func TestReadWaitsForApply(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if g.Applied() != 1 {
-			t.Fatalf("applied %d after the read", g.Applied())
+		if g.Progress.Applied() != 1 {
+			t.Fatalf("applied %d after the read", g.Progress.Applied())
 		}
 	})
 }
@@ -435,7 +435,7 @@ func TestWaitApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 		reached := make(chan error, 1)
-		go func() { reached <- g.WaitApplied(context.Background(), nil, 2) }()
+		go func() { reached <- g.Progress.WaitApplied(context.Background(), nil, 2) }()
 		g.Do(t.Context(), newTestCall("a"))
 		select {
 		case err := <-reached:
@@ -448,10 +448,10 @@ func TestWaitApplied(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if err := g.WaitApplied(ctx, nil, 9); !errors.Is(err, context.DeadlineExceeded) {
+		if err := g.Progress.WaitApplied(ctx, nil, 9); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal(err)
 		}
-		if n := len(g.progress.waiters); n != 0 {
+		if n := len(g.Progress.waiters); n != 0 {
 			t.Fatalf("%d waiters were leaked", n)
 		}
 	})

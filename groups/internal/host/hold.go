@@ -128,7 +128,7 @@ func releaseHold(ctx context.Context, g *Group, held core.LogEnd) capture.Result
 	if _, err := g.AwaitRead(ctx, NewRead()); err != nil {
 		return resultOf(err)
 	}
-	if err := g.WaitApplied(ctx, nil, held.Index); err != nil {
+	if err := g.Progress.WaitApplied(ctx, nil, held.Index); err != nil {
 		return resultOf(err)
 	}
 	if s := g.State(); s.HistoryID != held.History || s.Term != held.Term || s.Role != core.RoleLeader {

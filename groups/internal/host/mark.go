@@ -48,7 +48,7 @@ func placeMark(g *Group, history string, index core.Index) *mark {
 	place := func() {
 		a := &g.applier
 		a.marks = append(a.marks, m)
-		a.reachMarks(g.progress.machineIndex())
+		a.reachMarks(g.Progress.machineIndex())
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -132,7 +132,7 @@ func (m *mark) retainsMemory() bool {
 	m.mu.Lock()
 	inMemory := m.view != nil && !m.spilled
 	m.mu.Unlock()
-	return inMemory && (m.group.stopped.Load() || m.group.progress.machineIndex() != m.header.Index)
+	return inMemory && (m.group.stopped.Load() || m.group.Progress.machineIndex() != m.header.Index)
 }
 
 // replaceView replaces the view with a file that has the same content. It returns false if the state is no longer needed.
@@ -202,11 +202,4 @@ func (m *mark) discard() {
 	close(m.ended)
 	m.loseLocked(errMarkDiscarded)
 	m.parts.Release()
-}
-
-// machineIndex returns the index of the last command that the state machine has applied.
-func (p *progress) machineIndex() core.Index {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.machine
 }

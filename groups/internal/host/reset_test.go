@@ -29,7 +29,7 @@ func TestReset(t *testing.T) {
 	for range 5 {
 		g.Do(t.Context(), newTestCall("x"))
 	}
-	_, resetDone := g.Position()
+	_, resetDone := g.Progress.Position()
 	hold, held := make(chan struct{}), make(chan struct{})
 	m.hook = func(it core.Item) {
 		if string(it.Payload) == "old" {
@@ -64,8 +64,8 @@ func TestReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-resetDone
-	if old.First != 6 || fresh.First != 1 || g.Applied() != 1 || m.reset != 1 || m.sum != 1 {
-		t.Errorf("old call at %d, new at %d, applied %d, %d resets, sum %d", old.First, fresh.First, g.Applied(), m.reset, m.sum)
+	if old.First != 6 || fresh.First != 1 || g.Progress.Applied() != 1 || m.reset != 1 || m.sum != 1 {
+		t.Errorf("old call at %d, new at %d, applied %d, %d resets, sum %d", old.First, fresh.First, g.Progress.Applied(), m.reset, m.sum)
 	}
 	g.tickOrPark(0, false, new(bond.PulseBatch))
 	g.roles.wg.Wait()

@@ -223,7 +223,7 @@ func (l *loop) checkCatchUp(now time.Duration) {
 		return
 	}
 	before := now - l.cfg.Engine.Patience
-	l.progress.expire(before, cause)
+	l.Progress.expire(before, cause)
 	l.mu.Lock()
 	old := l.mailbox.window.olderThan(before)
 	for _, c := range old {

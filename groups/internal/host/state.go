@@ -145,47 +145,6 @@ func (g *Group) Lost(s *State, m *core.Member) bool {
 	return m.Durable && !m.Reachable && g.svc.now()-cmp.Or(m.LastSeen, s.GrownAt) >= g.cfg.Engine.DurableRemoval
 }
 
-// Applied returns the user index of the last applied command.
-func (g *Group) Applied() core.Index { return g.progress.user.Load() }
-
-// WaitApplied blocks until the given user index is applied. It fails like WaitState.
-func (g *Group) WaitApplied(ctx context.Context, done <-chan struct{}, index core.Index) error {
-	if g.Applied() >= index {
-		return nil
-	}
-	return g.WaitIndexChange(ctx, done, index-1, nil, true)
-}
-
-// Position returns the applied user index and a channel that is closed when the state is replaced after a reset, which
-// may decrease the index.
-func (g *Group) Position() (core.Index, <-chan struct{}) { return g.progress.position() }
-
-// WaitIndexChange takes the results of Position. It blocks until the state is replaced after a reset or, if forward is
-// set, until the applied index exceeds from. It fails like WaitState.
-func (g *Group) WaitIndexChange(ctx context.Context, done <-chan struct{}, from core.Index, resetDone <-chan struct{}, forward bool) error {
-	var higher <-chan struct{}
-	if forward {
-		w := g.progress.addWaiter(from + 1)
-		if w == nil {
-			return nil
-		}
-		defer g.progress.removeWaiter(w)
-		higher = w.reached
-	}
-	select {
-	case <-higher:
-		return nil
-	case <-resetDone:
-		return nil
-	case <-done:
-		return ErrClosed
-	case <-g.done:
-		return g.Err()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // Time converts a monotonic time from a State to wall time. It converts zero to the zero Time.
 func (g *Group) Time(at time.Duration) time.Time {
 	if at == 0 {
@@ -294,7 +253,7 @@ func (g *Group) describe() status.Group {
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: reason.Text, Code: reason.Code,
 		Since:  g.Time(s.Since),
-		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: placement{s, &g.cfg}.expectedVoters(),
+		Leader: s.Leader, Term: s.Term, Applied: g.Progress.Applied(), Voters: s.Voters, VotersExpected: placement{s, &g.cfg}.expectedVoters(),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{}, LastBackup: g.metrics.lastBackupTime(),
 		Type: names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),

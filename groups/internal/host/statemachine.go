@@ -91,7 +91,7 @@ func (s *supervisor) closeMachine() {
 
 // publishReset makes the new state visible to callers if they still see the state from before a reset.
 func (g *Group) publishReset() {
-	if g.progress.publish() {
+	if g.Progress.publish() {
 		g.machine.Publish()
 	}
 }

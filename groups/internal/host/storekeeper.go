@@ -134,9 +134,9 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 			}
 		}
 		damaged := g.store.damage.refresh(g)
-		reclaimable := space.Full && g.Applied() != u.purgedIndex && size+snapshotSize >= minLogShare
+		reclaimable := space.Full && g.Progress.Applied() != u.purgedIndex && size+snapshotSize >= minLogShare
 		if u.purgeDue(now, space.Full, damaged || reclaimable) {
-			u.eraseAt, u.purgedAt, u.purgedIndex = 0, now, g.Applied()
+			u.eraseAt, u.purgedAt, u.purgedIndex = 0, now, g.Progress.Applied()
 			u.nextPurge = now + max(minPurgeInterval, time.Duration(snapshotSize/purgeBytesPerSecond)*time.Second)
 			g.post(func(b *batch) { b.purge = true })
 		}

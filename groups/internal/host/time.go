@@ -79,7 +79,7 @@ func timeNote(ahead time.Duration) reason.Reason {
 // atBackup reports whether a group has started from a backup and has applied no command since. No data is then younger than its
 // time suggests. A predecessor does not count, because its time may have been behind.
 func atBackup(g *Group, s *State) bool {
-	return s.Ancestry.Seeded() && g.cfg.Predecessor.IsZero() && g.Applied() <= s.Ancestry.Parents[0].Commands
+	return s.Ancestry.Seeded() && g.cfg.Predecessor.IsZero() && g.Progress.Applied() <= s.Ancestry.Parents[0].Commands
 }
 
 // reportedOffset is like [Clock.offset], but treats the time as unknown while a restored group is starting. Its time
