@@ -119,7 +119,7 @@ func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 // Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed, and with [ErrTypeMismatch] if
 // T cannot hold the value.
 func (r *OnceReader[T]) Wait(ctx context.Context) (v T, err error) {
-	defer r.local.Base().StartCall(&ctx, "wait").End(&err)
+	defer r.local.Base().Spans().StartCall(&ctx, "wait").End(&err)
 	for {
 		committed := r.When().group.Committed()
 		row, err := r.local.Cell(ctx)

@@ -105,7 +105,7 @@ func (o *OnceClient[T]) Load(ctx context.Context) (T, bool, error) {
 // Wait blocks until the value is set and returns it. It fails if ctx is done, the client is closed, or its type is
 // incompatible with the collection or cannot hold the value.
 func (o *OnceClient[T]) Wait(ctx context.Context) (v T, err error) {
-	defer o.collection.StartCall(&ctx, "wait").End(&err)
+	defer o.collection.Spans().StartCall(&ctx, "wait").End(&err)
 	var row *engine.Row
 	err = o.core.Changes(ctx, 0, true, func(e *engine.Event) bool {
 		if e.Kind == replica.ChangePut {

@@ -167,7 +167,7 @@ func (h *handle) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {
 // reports the reason. Afterwards, reads return nothing and writes fail, so a process that depends on the collection
 // should exit and be restarted.
 func (w *When) Failed(ctx context.Context) (err error) {
-	defer w.local.Base().StartCall(&ctx, "wait failed").End(&err)
+	defer w.local.Base().Spans().StartCall(&ctx, "wait failed").End(&err)
 	return w.group.Failed(ctx)
 }
 
@@ -181,7 +181,7 @@ type When struct {
 // Online waits until the collection accepts writes and the local replica has caught up. It fails with [ErrTypeMismatch]
 // if the handle's types are incompatible with the collection.
 func (w *When) Online(ctx context.Context) (err error) {
-	defer w.local.Base().StartCall(&ctx, "wait online").End(&err)
+	defer w.local.Base().Spans().StartCall(&ctx, "wait online").End(&err)
 	if err := w.group.Online(ctx); err != nil {
 		return err
 	}
@@ -190,20 +190,20 @@ func (w *When) Online(ctx context.Context) (err error) {
 
 // Offline waits until the collection does not accept writes from this node.
 func (w *When) Offline(ctx context.Context) (err error) {
-	defer w.local.Base().StartCall(&ctx, "wait offline").End(&err)
+	defer w.local.Base().Spans().StartCall(&ctx, "wait offline").End(&err)
 	return w.group.Offline(ctx)
 }
 
 // Reaches waits until reads on this node reflect a version.
 func (w *When) Reaches(ctx context.Context, v Version) (err error) {
-	defer w.local.Base().StartCall(&ctx, "wait version").End(&err)
+	defer w.local.Base().Spans().StartCall(&ctx, "wait version").End(&err)
 	return w.group.Committed().Reaches(ctx, v)
 }
 
 // Updated waits for the next change and returns its version. Writes that change nothing do not count. Changes between
 // two calls can be missed; use [MapReader.Watch] to receive all changes.
 func (w *When) Updated(ctx context.Context) (_ Version, err error) {
-	defer w.local.Base().StartCall(&ctx, "wait updated").End(&err)
+	defer w.local.Base().Spans().StartCall(&ctx, "wait updated").End(&err)
 	before := w.local.Changed()
 	for {
 		committed := w.group.Committed()

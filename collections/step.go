@@ -56,6 +56,6 @@ var ErrBatchOverlap = fault.ErrBatchOverlap
 // the same key. Use it as the idempotency key for an external API. The first call of an attempt reads the queue or the log, and
 // can fail like a [Step].
 func (j jobOps) ID(ctx context.Context) (_ string, err error) {
-	defer j.held.Collection().StartCall(&ctx, "job id").End(&err)
+	defer j.held.Collection().Spans().StartCall(&ctx, "job id").End(&err)
 	return j.held.Attempt().ID(ctx)
 }

@@ -176,7 +176,7 @@ func (w *writeBatcher) markDue(b *writeBatch, rtt time.Duration) (start bool) {
 
 // startSender runs sendBatches for a sender that has been counted.
 func (cl *Client) startSender() {
-	if !cl.Background(cl.sendBatches) {
+	if !cl.Lifetime.TryGo(cl.sendBatches) {
 		cl.sendBatches() // the client is being closed, so the calls fail at once
 	}
 }
@@ -207,7 +207,7 @@ func (cl *Client) sendBatches() {
 		if b == nil {
 			return
 		}
-		b.err = cl.Send(cl.Lifetime, &b.exchange, exchange.CallWrite)
+		b.err = cl.Send(cl.Lifetime.Context, &b.exchange, exchange.CallWrite)
 		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, fault.ErrBatchRejected) && !errors.Is(retry.rejection, fault.ErrWritesLost) { // each caller resolves its own command
 			b.err = cl.CallError(fault.ErrBatchRejected, true)
 		}

@@ -66,18 +66,19 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPa
 	n, own := node.Of(net), c.Local
 	clients, err := ServiceOf(n)
 	if err != nil {
-		return nil, c.OpenError(err)
+		return nil, c.Local.OpenError(err)
 	}
 	cl := &Client{
-		Collection: c, clients: clients, passive: o.Passive, logger: c.NewLogger(),
+		Collection: c, clients: clients, passive: o.Passive, logger: c.Local.NewLogger(),
 	}
-	c.Backend, c.Hooks = cl, &clients.ShutdownHooks
+	c.SetBackend(cl)
+	c.Hooks = &clients.ShutdownHooks
 	cl.initGates(n)
 	cl.losses.Enabled = !o.Gateway
 	cl.knownSchema.Store(new(replica.Schema))
-	c.StartLifetime(clients.ctx)
+	c.Lifetime.Start(clients.ctx)
 	cl.router = routing.New(routing.Config{
-		Lifetime: c.Lifetime, Node: n, Dialer: clients.dialer, Access: &own.Access, GroupName: k.Name + " " + c.Name,
+		Lifetime: c.Lifetime.Context, Node: n, Dialer: clients.dialer, Access: &own.Access, GroupName: k.Name + " " + c.Name,
 		LocalReplica: cl.localHost,
 	})
 	releaseValidators := n.UseValidators(own.Access.Validators)
@@ -88,11 +89,11 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPa
 		defer clients.subscribe(cl)()
 		cl.router.Run()
 	}) {
-		c.Cancel()
+		c.Lifetime.Cancel()
 		releaseValidators()
-		return nil, c.OpenError(groups.ErrClosed)
+		return nil, c.Local.OpenError(groups.ErrClosed)
 	}
-	c.Tasks.Go(func() { <-stopped })
+	c.Lifetime.Go(func() { <-stopped })
 	return cl, nil
 }
 
@@ -121,7 +122,7 @@ type HostedReplica interface {
 func (cl *Client) learnSchema(s *replica.Schema) {
 	cl.knownSchema.Store(new(*s))
 	cl.Types.AdoptSchema(s)
-	cl.AdoptPriorityType(s)
+	cl.Coder.AdoptPriorityType(s)
 }
 
 // Prepare must be called before a read encodes or decodes anything. It fails if the handle's types are incompatible with
@@ -156,7 +157,7 @@ func (cl *Client) PrepareUndeclared(ctx context.Context) error {
 // The following methods implement engine.Backend.
 
 func (cl *Client) Close() error {
-	cl.RunClosers()
+	cl.Lifetime.RunClosers()
 	cl.StopTasks()
 	return nil
 }
@@ -216,8 +217,8 @@ func (cl *Client) Strong(ctx context.Context) error {
 }
 
 func (cl *Client) Sleep(ctx context.Context, d time.Duration) bool {
-	backoff.SleepOrWake(ctx, d, cl.Lifetime.Done())
-	return ctx.Err() == nil && cl.Lifetime.Err() == nil
+	backoff.SleepOrWake(ctx, d, cl.Lifetime.Context.Done())
+	return ctx.Err() == nil && cl.Lifetime.Context.Err() == nil
 }
 
 // Service holds the state that all clients of a node share.

@@ -78,7 +78,7 @@ func (cl *Client) stream(ctx context.Context, x exchange.Exchange, mode exchange
 		switch {
 		case ctx.Err() != nil:
 			return cl.CallError(context.Cause(ctx), maybeApplied)
-		case cl.Lifetime.Err() != nil:
+		case cl.Lifetime.Context.Err() != nil:
 			return cl.CallError(groups.ErrClosed, maybeApplied)
 		case rejected && earlier && !errors.Is(err, fault.ErrKeyReused) && !errors.Is(err, fault.ErrResultDropped):
 			return &rejectedRetry{cl.CallError(err, true), err}
@@ -124,7 +124,7 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 	}
 	interrupt := r.Retired
 	if mode == exchange.CallWriteOnce {
-		interrupt = cl.Lifetime
+		interrupt = cl.Lifetime.Context
 	}
 	if r.Local == nil {
 		return cl.attemptRemote(ctx, interrupt.Done(), r.Session, x, class, each)

@@ -75,10 +75,10 @@ func (cl *Client) PushIf(ctx context.Context, old any, r engine.Request, value a
 	case err != nil:
 		return out, err
 	case res.Problem == replica.QueueFull:
-		return engine.Outcome{Evicted: true}, cl.RejectPush(ctx)
+		return engine.Outcome{Evicted: true}, engine.RejectPush(ctx, cl.Backend)
 	}
-	cl.DecodeResult(res, value)
-	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted(), EvictedKey: cl.EvictedKey(res), Duplicate: res.Replayed}, nil
+	cl.Coder.DecodeResult(res, value)
+	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted(), EvictedKey: cl.Coder.EvictedKey(res), Duplicate: res.Replayed}, nil
 }
 
 // WriteAtIf implements Handle. The rows of a list have no keys to check, so the command requires that the whole list is
@@ -109,7 +109,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		if err := cl.Perform(ctx, x, exchange.CallRead); err != nil {
 			return engine.Outcome{}, err
 		}
-		cmd := cl.Command(op)
+		cmd := cl.Coder.Command(op)
 		cmd.Since, cmd.History, cmd.V3, cmd.Identity = x.Since, x.History, true, identity
 		switch matches := x.Found && cl.Types.Equals(x.Type, x.Row.Value.Data, string(expected)); {
 		case isStep && (matches || !fingerprint.IsTentative(ctx)):
@@ -129,7 +129,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 					return engine.OutcomeOf(res, version), err
 				}
 			}
-			cl.DecodeResult(new(x.Result()), value)
+			cl.Coder.DecodeResult(new(x.Result()), value)
 			return engine.Outcome{Version: x.Version}, nil
 		}
 		if cmd.Do[0].Act == replica.Replace && cl.Types.HasMessages() {
@@ -139,7 +139,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		}
 		if res, version, err := cl.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			if isStep {
-				cl.DecodeResult(res, value)
+				cl.Coder.DecodeResult(res, value)
 			}
 			out := engine.OutcomeOf(res, version)
 			out.OK = out.OK || out.Duplicate && engine.IdentifiesItem(ctx)
@@ -166,7 +166,7 @@ func (cl *Client) Now() int64 {
 // Connection implements Handle.
 func (cl *Client) Connection() (c Connection) {
 	v := cl.router.View()
-	if cl.Lifetime.Err() != nil {
+	if cl.Lifetime.Context.Err() != nil {
 		return Connection{Reason: "the client is closed"}
 	}
 	c.Online = v.Online()
@@ -256,7 +256,7 @@ func (cl *Client) Skip(ctx context.Context, value any) (engine.Outcome, error) {
 	}
 	first := engine.Outcome{OK: res.Problem == replica.None || res.Problem == replica.Duplicate, Version: version, Evicted: res.Evicted()}
 	if first.OK {
-		cl.DecodeResult(res, value)
+		cl.Coder.DecodeResult(res, value)
 	}
 	return first, nil
 }

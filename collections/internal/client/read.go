@@ -65,7 +65,7 @@ func (cl *Client) Fetch(ctx context.Context, q RowQuery) (*Fetched, error) {
 	if err != nil {
 		return new(Fetched), err
 	}
-	return &Fetched{cl.NewRow(x.Row.Key, x.Row.Priority, x.Row.Value.Data, x.Type), x.Row, x.Found, x.Version}, nil
+	return &Fetched{cl.Coder.NewRow(x.Row.Key, x.Row.Priority, x.Row.Value.Data, x.Type), x.Row, x.Found, x.Version}, nil
 }
 
 // FetchKeys implements Handle.
@@ -84,7 +84,7 @@ func (cl *Client) FetchKeys(ctx context.Context, keys []any) (_ []Fetched, err e
 	for i, key := range x.Keys {
 		all[i].Version = x.Version
 		if len(rows) > 0 && rows[0].Key == key {
-			all[i].Row, all[i].Found = cl.RowOf(&x.Schema, key, rows[0].Priority, rows[0].Value), true
+			all[i].Row, all[i].Found = cl.Coder.RowOf(&x.Schema, key, rows[0].Priority, rows[0].Value), true
 			rows = rows[1:]
 		}
 	}
@@ -242,7 +242,7 @@ func (cl *Client) storedPages(ctx context.Context, r PageRequest, add func(int, 
 		}
 		first := x.Next - len(x.Rows) // Only a list uses the positions.
 		for i, job := range x.Rows {
-			fetched = Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}
+			fetched = Fetched{Row: cl.Coder.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}
 			if !add(first+i, &fetched) {
 				return false
 			}

@@ -104,9 +104,9 @@ func (cl *Client) shouldClear(x *exchange.Write) bool {
 // otherwise keep the result, such as the previous value of a key, until the slot is reused. If the command fails, the slot is left to expire.
 func (cl *Client) clearSlot(slot replica.Identity) {
 	slot.Sequence++
-	cl.Background(func() {
+	cl.Lifetime.TryGo(func() {
 		x := &exchange.Write{Commands: []replica.Command{{Identity: &slot}}}
-		if err := cl.Send(cl.Lifetime, x, exchange.CallWrite); err == nil {
+		if err := cl.Send(cl.Lifetime.Context, x, exchange.CallWrite); err == nil {
 			cl.slots.release(x.Commands, false)
 		}
 	})
@@ -119,7 +119,7 @@ func (cl *Client) fenceAbandoned(ctx context.Context) error {
 	for {
 		rounds, own, complete := cl.slots.addRound()
 		// The round outlives the call, because under load the oldest call is always about to time out.
-		if own != nil && !cl.Background(func() { cl.runFences(cl.Lifetime, own) }) {
+		if own != nil && !cl.Lifetime.TryGo(func() { cl.runFences(cl.Lifetime.Context, own) }) {
 			cl.runFences(ctx, own)
 		}
 		for _, round := range rounds {

@@ -40,7 +40,7 @@ func (cl *Client) watch(ctx context.Context, filter replica.KeyFilter, from grou
 		err = cl.streamChanges(ctx, filter, from, true, yield, nil)
 	}
 	if errors.Is(err, fault.ErrTypeMismatch) { // Connection and When report the other causes
-		cl.WarnWatchEnded(err)
+		cl.Local.WarnWatchEnded(err)
 	}
 }
 
@@ -55,7 +55,7 @@ func (cl *Client) watchWithReady(ctx context.Context, filter replica.KeyFilter, 
 			return err
 		}
 	}
-	deliver, caughtUp := cl.AddReady(yield)
+	deliver, caughtUp := cl.Coder.AddReady(yield)
 	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx), Filter: filter}
 	return cl.runWatch(ctx, x, true, deliver, caughtUp)
 }
@@ -83,7 +83,7 @@ func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, f
 // A member does not report that it has caught up if it has nothing to send. If follow is set but x.Follow is not, the end of the
 // first stream is therefore passed to caughtUp, and a second stream follows the later changes.
 func (cl *Client) runWatch(ctx context.Context, x *exchange.Watch, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
-	deliver := cl.EventsOf(yield)
+	deliver := cl.Coder.EventsOf(yield)
 	var partial partialWrite
 	var mismatch error
 	each := func() bool {
@@ -173,7 +173,7 @@ func (cl *Client) Export(ctx context.Context, w io.Writer) (writeErr error) {
 	})
 	if err == nil && writeErr == nil && cl.Kind.Prioritized {
 		s, _ := cl.Status(ctx) // only for the warning
-		cl.WarnAboutExport(&s)
+		cl.Local.WarnAboutExport(&s)
 	}
 	return errors.Join(err, writeErr)
 }

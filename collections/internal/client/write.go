@@ -17,7 +17,7 @@ import (
 // Execute implements engine.Backend.
 func (cl *Client) Execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	if cl.Kind.Prioritized {
-		cl.NoteOwnReplacement(ctx, &cmd)
+		cl.Local.NoteOwnReplacement(ctx, &cmd)
 	}
 	for {
 		x := new(exchange.Write)
@@ -58,7 +58,7 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 	if first := &x.Commands[0]; first.Turn != 0 && first.Since != 0 { // the member may delay the calls in the gate for this one
 		return cl.submitAdmitted(ctx, x)
 	}
-	pass, ok := cl.writes.EnterShare(ctx, cl.Lifetime.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()), writeShare(x.Commands, cl.memberRTT()))
+	pass, ok := cl.writes.EnterShare(ctx, cl.Lifetime.Context.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()), writeShare(x.Commands, cl.memberRTT()))
 	if !ok {
 		return cl.awaitOnline(ctx)
 	}
@@ -123,7 +123,7 @@ func (cl *Client) doneContext(ctx context.Context) context.Context {
 	if ctx.Err() != nil {
 		return ctx
 	}
-	return cl.Lifetime
+	return cl.Lifetime.Context
 }
 
 // Send performs an exchange.Write and records the state that its response reports.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
@@ -46,6 +47,14 @@ type executor interface {
 	Abort(error)
 	// AwaitTurn waits until a command that is in the wait queue should be sent again.
 	AwaitTurn(context.Context, *replica.Command) error
+}
+
+// Reject is like fault.NotApplied, and also aborts b if it is a transaction.
+func Reject(b Backend, err error) error {
+	if err != nil {
+		b.Abort(err)
+	}
+	return fault.NotApplied(err)
 }
 
 // stateReader is the part of a backend that reads.
@@ -164,8 +173,8 @@ type Transaction interface {
 var errWrongHandle = errors.New("writes in a transaction must use the transaction's handle")
 
 // TxnOf returns the transaction on this collection that ctx belongs to, or nil.
-func (c *Collection) TxnOf(ctx context.Context) Transaction {
-	if t, ok := ctx.Value(TxnKey{}).(Transaction); ok && t.IsOpenOn(c.Local) {
+func (i *Local) TxnOf(ctx context.Context) Transaction {
+	if t, ok := ctx.Value(TxnKey{}).(Transaction); ok && t.IsOpenOn(i) {
 		return t
 	}
 	return nil

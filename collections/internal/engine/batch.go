@@ -132,11 +132,11 @@ func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, 
 		var v groups.Index
 		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {
 			if a, v, err = c.applyPushes(ctx, b.ops, b.identity); err == nil && a.Problem == replica.QueueFull {
-				evicted, err = true, c.RejectPush(ctx)
+				evicted, err = true, RejectPush(ctx, c.Backend)
 			}
-			evictedKey = cmp.Or(c.EvictedKey(a), evictedKey)
+			evictedKey = cmp.Or(c.Coder.EvictedKey(a), evictedKey)
 		} else {
-			cmd := c.Command(b.ops...)
+			cmd := c.Coder.Command(b.ops...)
 			cmd.Identity = b.identity
 			a, v, err = c.Apply(ctx, cmd)
 		}

@@ -16,15 +16,15 @@ type CallSpan struct{ span trace.Span }
 
 // StartCall starts the span of a program's call if *ctx is traced, and replaces *ctx with the context of that span:
 //
-//	defer c.StartCall(&ctx, "put").End(&err)
+//	defer c.Spans().StartCall(&ctx, "put").End(&err)
 //
 // The name starts with the kind, so that a query for the span of a command, such as "put stock", does not count a write twice.
-func (c *Collection) StartCall(ctx *context.Context, operation string) (s CallSpan) {
-	if c.Tracer.Traces(*ctx) {
-		name := c.Kind.Name + "." + operation + " " + c.Name
-		*ctx, s.span = c.Tracer.Start(*ctx, name, trace.SpanKindInternal, trace.WithAttributes(c.Attributes(operation)...))
+func (s Spans) StartCall(ctx *context.Context, operation string) (call CallSpan) {
+	if s.tracer.Traces(*ctx) {
+		name := s.kind + "." + operation + " " + s.name
+		*ctx, call.span = s.tracer.Start(*ctx, name, trace.SpanKindInternal, trace.WithAttributes(s.Attributes(operation)...))
 	}
-	return s
+	return call
 }
 
 // End ends the span, with an error status unless *err is nil.

@@ -1,6 +1,6 @@
-// Package engine holds what the handles of all roles share. A [Collection] encodes requests, builds commands from them, and passes
-// the commands to its [Backend]. Packages member and client implement the backends, and packages jobqueue, locks and eventlog are
-// built on a Collection.
+// Package engine holds what the handles of all roles share. A [Collection] encodes requests with its [Coder], builds
+// commands from them, and passes the commands to its [Backend]. Packages member and client implement the backends, and
+// packages jobqueue, locks and eventlog are built on a Collection.
 //
 // No type of this package refers to the state of a replica, because each package that can reach that state compiles its B-trees
 // again.
@@ -13,8 +13,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,53 +22,39 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/node/service"
 )
 
-// Collection is the part of an untyped handle that all roles share. It encodes requests, builds commands from them and
-// passes the commands to its backend. Fields without a note on synchronization are constant once the handle is open.
+// Collection is the part of an untyped handle that all roles share. It builds commands from requests and passes them to
+// its backend. It is safe for concurrent use, and its fields are not assigned once the handle is open.
 type Collection struct {
-	Backend Backend
+	Backend Backend // see SetBackend
 	Name    string
 	Kind    Kind
 	Reader  bool
 	// InTxn is set if the backend is a transaction, and IsReplica if it is a local replica.
 	InTxn, IsReplica bool
+	// Declared is set once the schema is known to contain the types of this handle.
+	Declared atomic.Bool
 	// Capacity is the limit requested with Bounded. Zero means that the option was not given.
 	Capacity uint64
-	Types    *coding.Types
-	// PriorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
-	PriorityTypes *coding.Types
-	Local         *Local
+	Types    *coding.Types // see SetTypes
+	Local    *Local
 	// Hooks run when the network is closed.
 	Hooks  *ShutdownHooks
 	Tracer *tracing.Tracer
-	// Declared is set once the schema is known to contain the types of this handle.
-	Declared atomic.Bool
-
-	// Lifetime is canceled with the cause ErrClosed when the handle is closed.
-	Lifetime context.Context
-	Cancel   context.CancelFunc
-	// Tasks tracks the background goroutines of the handle.
-	Tasks *service.TaskGroup
-	// Closers close what is built on the collection, while it can still execute commands.
-	Closers []func()
 	// BeforeWrite, if set, is called with the operations of each command. Its result, unless nil, is called once they are applied.
 	BeforeWrite atomic.Pointer[func([]replica.Op) (applied func())]
+
+	Coder       Coder
+	Lifetime    Lifetime
 	Turns       Turns
 	updates     updateBatcher
-	// mergePolicy caches the result of reproposes.
-	mergePolicy atomic.Pointer[cachedPolicy]
-
-	decoderPanics panics.Reporter
-	// popTurn is a semaphore for one conditional pop, and popRounds counts those that have ended; see removal.go.
-	popTurn   chan struct{}
-	popRounds atomic.Uint64
+	pops        popGate
+	mergePolicy policyCache
 }
 
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
@@ -87,46 +71,55 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		return nil, err
 	}
 	c := &Collection{
-		Name: o.Name, Kind: k, Capacity: o.Capacity, Types: t, PriorityTypes: priorities, Local: own,
-		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup), popTurn: make(chan struct{}, 1),
+		Name: o.Name, Kind: k, Capacity: o.Capacity, Local: own, Tracer: own.Node.Tracer,
+		Coder:    Coder{priorities: priorities},
+		Lifetime: Lifetime{tasks: new(service.TaskGroup)},
+		pops:     popGate{turn: make(chan struct{}, 1)},
 	}
-	t.Skipped.Logger = own.newLogger
-	c.Turns.Handle = NewHandleNumber()
+	c.SetTypes(t)
+	t.Skipped.Logger = own.NewLogger
+	c.Turns.Handle = newHandleNumber()
 	return c, nil
 }
 
-// StartLifetime derives the lifetime of the handle from parent.
-func (c *Collection) StartLifetime(parent context.Context) {
-	lifetime, cancel := context.WithCancelCause(parent)
-	c.Lifetime, c.Cancel = lifetime, func() { cancel(groups.ErrClosed) }
+// NewProxy returns the collection of a proxy, which borrows the lifetime of owner. Its types have only a digest.
+func NewProxy(owner *Collection, b Backend, digest uint64) *Collection {
+	c := &Collection{
+		Name: owner.Name, Kind: owner.Kind, Local: owner.Local, Tracer: owner.Tracer,
+		Lifetime: Lifetime{Context: owner.Lifetime.Context, tasks: owner.Lifetime.tasks},
+	}
+	c.SetBackend(b)
+	c.SetTypes(new(coding.Types))
+	c.Types.Skipped.Logger = owner.Types.Skipped.Logger
+	c.Types.Current.Store(&coding.Codecs{Digest: digest})
+	c.Declared.Store(true) // the client declares its types
+	c.Turns.Handle = newHandleNumber()
+	return c
 }
 
-// RunClosers closes what is built on the collection.
-func (c *Collection) RunClosers() {
-	for _, f := range c.Closers {
-		f()
+// NewTxn returns the collection of a transaction on parent, whose types must be declared. It has no lifetime and no
+// tracer. b must implement [Transaction].
+func NewTxn(parent *Collection, b Backend) *Collection {
+	c := &Collection{
+		InTxn: true, Name: parent.Name, Kind: parent.Kind, Local: parent.Local,
+		Coder: Coder{priorities: parent.Coder.priorities},
 	}
+	c.SetBackend(b)
+	c.SetTypes(parent.Types)
+	c.Declared.Store(true)
+	return c
 }
+
+// SetBackend sets the backend of the collection and of its Coder, while the handle is being opened.
+func (c *Collection) SetBackend(b Backend) { c.Backend, c.Coder.backend = b, b }
+
+// SetTypes sets the types of the collection and of its Coder, while the handle is being opened.
+func (c *Collection) SetTypes(t *coding.Types) { c.Types, c.Coder.types = t, t }
 
 // StopTasks ends the lifetime and waits for the background goroutines.
 func (c *Collection) StopTasks() {
-	c.Tasks.Close()
-	c.Cancel()
-	c.Tasks.Wait()
+	c.Lifetime.stop()
 	c.Types.Skipped.Flush()
-}
-
-// NewLogger returns a logger that names the collection.
-func (c *Collection) NewLogger() *slog.Logger { return c.Local.newLogger() }
-
-// ReportDecoderPanic logs a panic in a decoding method of the handle's types.
-func (c *Collection) ReportDecoderPanic(p *panics.Panic) {
-	c.decoderPanics.Report(c.NewLogger(), "a decoder panicked", p)
-}
-
-// OpenError adds the kind and the name to an error that prevents a handle from opening.
-func (c *Collection) OpenError(err error) error {
-	return fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
 }
 
 // handleTypes returns the types for the arguments of New. priorities is nil if priorityPair is.
@@ -143,9 +136,6 @@ func handleTypes(pair, priorityPair coding.Pair, jsonValues bool) (t, priorities
 	t, err = typesOf(pair, priorities)
 	return t, priorities, err
 }
-
-// Background runs f in a goroutine that Close waits for. It returns false if the handle is closed.
-func (c *Collection) Background(f func()) bool { return c.Tasks.TryGo(f) }
 
 // PrepareWrite must be called before a write encodes anything.
 func (c *Collection) PrepareWrite(ctx context.Context) error {
@@ -169,7 +159,7 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 	if c.InTxn { // the other steps apply to the commit
 		return c.Backend.Execute(ctx, cmd)
 	}
-	if t := c.TxnOf(ctx); t != nil {
+	if t := c.Local.TxnOf(ctx); t != nil {
 		t.Abort(errWrongHandle)
 		err = fault.NotApplied(errWrongHandle)
 	} else if cmd.Type != 0 || !cmd.Managed && cmd.Identity == nil { // a policy can be set before any writer has declared the types
@@ -236,7 +226,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	case createsJSON && c.Types.DeclaresJSON:
 		return fault.NotApplied(errJSONBesidePrevious)
 	}
-	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
+	results, err := c.Backend.ExecuteMany(c.Spans().WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
 		err = refreshSchema(ctx)
 	}
@@ -277,47 +267,4 @@ func TimeOrZero(nanos int64) time.Time {
 		return time.Time{}
 	}
 	return time.Unix(0, nanos).UTC()
-}
-
-// ShutdownHooks holds the functions that run when the network is closed, before the node leaves its groups. They
-// release the locks and jobs of handles that are still open. It is safe for concurrent use.
-type ShutdownHooks struct {
-	mu    sync.Mutex
-	next  int
-	hooks map[int]func(context.Context)
-	done  <-chan struct{} // nil before Close; closed when the hooks have returned
-}
-
-// add registers a hook; see [Collection.OnShutdown].
-func (h *ShutdownHooks) add(f func(context.Context)) (unregister func()) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	n := h.next
-	h.next++
-	if h.hooks == nil {
-		h.hooks = make(map[int]func(context.Context))
-	}
-	h.hooks[n] = f
-	return func() {
-		h.mu.Lock()
-		delete(h.hooks, n)
-		done := h.done
-		h.mu.Unlock()
-		if done != nil {
-			<-done // the hook may still be using its handle
-		}
-	}
-}
-
-// Close implements node.Service.
-func (h *ShutdownHooks) Close(ctx context.Context) error {
-	h.mu.Lock()
-	var wg sync.WaitGroup
-	for _, f := range h.hooks {
-		wg.Go(func() { f(ctx) })
-	}
-	h.done = chans.Go(wg.Wait)
-	h.mu.Unlock()
-	wg.Wait()
-	return nil
 }

@@ -85,7 +85,7 @@ func (o RetentionOptions) Command() replica.Command {
 // StoreOption executes a command that stores a replica.Option. If the collection has no room for the option's source, the setting
 // is stored without it, and then counts as changed at run time.
 func (c *Collection) StoreOption(ctx context.Context, cmd replica.Command) error {
-	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
+	results, err := c.Backend.ExecuteMany(c.Spans().WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
 		err = fault.DeduplicationError(&results[0].Result)
 	}

@@ -16,12 +16,12 @@ func (c *Collection) DeletePrefix(ctx context.Context, prefix any) (Outcome, err
 		return Outcome{}, err
 	}
 	if _, err := c.Types.EncodeBound(prefix); err != nil {
-		return Outcome{}, c.Reject(err)
+		return Outcome{}, Reject(c.Backend, err)
 	}
 	from, to, _ := c.Types.EncodeRange(coding.KeyRange{From: prefix, Prefix: true})
 	if from == "" {
-		return Outcome{}, c.Reject(errEmptyPrefix)
+		return Outcome{}, Reject(c.Backend, errEmptyPrefix)
 	}
-	res, version, err := c.ApplyIdentified(ctx, c.Command(replica.Op{Act: replica.DeleteRange, Key: replica.Text(from), To: replica.Text(to)}))
+	res, version, err := c.ApplyIdentified(ctx, c.Coder.Command(replica.Op{Act: replica.DeleteRange, Key: replica.Text(from), To: replica.Text(to)}))
 	return CountOutcome(res.Count, version, res.Replayed), err
 }

@@ -25,7 +25,7 @@ func (c *Collection) RenewDuringDownload(ctx context.Context, lease time.Duratio
 				wg.Go(func() {
 					op, ok := renewal(round, i)
 					if ok {
-						_, _, _ = c.Apply(round, c.Command(op))
+						_, _, _ = c.Apply(round, c.Coder.Command(op))
 					}
 				})
 			}

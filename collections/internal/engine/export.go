@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -17,11 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/base/sentinel"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // exportHeader is the first line of an export, and exportTrailer is the last line.
@@ -169,121 +164,6 @@ func (e *exportElement) restoreJob(op *replica.Op, now time.Time) error {
 	return nil
 }
 
-// ImportLines implements the Import methods of the writers.
-func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, error) {
-	if err := c.EnsureDeclared(ctx); err != nil {
-		return Outcome{}, err
-	}
-	ops, start := &opSpool{digest: c.Types.Digest()}, c.Backend.Now()
-	defer ops.encoded.Close()
-	err := c.parseExport(r, time.Unix(0, start), ops)
-	if err != nil {
-		return Outcome{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
-	}
-	return c.writeSpooled(clientopt.WithEviction(ctx, clientopt.Evicts(ctx, false)), ops, start)
-}
-
-// parseExport reads an export and appends the operations that add its elements to ops. start is the group's time.
-func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) error {
-	own := c.Types.Pin()
-	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{c.Types.OptionalType()}})
-	lines, maxLine := bufio.NewReader(input.Reader(r)), maxExportLine(own.Row.Key, own.Row.Value)
-	hasHeader, hasTrailer, elements := false, false, 0
-	var h exportHeader
-	var e exportElement
-	for n := 1; ; n++ {
-		line, err := input.ReadLine(lines, maxLine)
-		if err == io.EOF {
-			break
-		} else if err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
-		}
-		line = bytes.TrimSpace(line)
-		switch {
-		case len(line) == 0:
-			continue
-		case line[0] == '[' || string(line) == "{":
-			return fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
-		case hasTrailer:
-			return fmt.Errorf("line %d: unexpected data after the trailer", n)
-		case !hasHeader && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
-			if h.Collection != c.Kind.Name {
-				return fmt.Errorf("the input is an export of a %s", h.Collection)
-			}
-			schema := c.Backend.Schema()
-			if err := c.Types.CheckImport(&schema, h.Values); err != nil {
-				return err
-			}
-			if h.Prefixed && coding.HasJSONValues(&schema) && !schema.StandardJSON() {
-				conv.toBare = prefixRemovers(append([]string{h.Values}, h.More...))
-			}
-			conv.bare = !h.Prefixed && h.hasPrefixes(own.Row.Priority)
-			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
-			continue
-		}
-		if err := e.parse(line); err != nil {
-			var t exportTrailer
-			hasTrailer = hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil
-			if !hasTrailer {
-				return fmt.Errorf("line %d: %w", n, err)
-			}
-			if *t.Elements != elements {
-				return fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
-			}
-			continue
-		}
-		elements++
-		e.Value = conv.withoutPrefixes(e.Value)
-		op, err := conv.op(c.Kind, &e)
-		if err == nil && c.Kind.Valued {
-			op.Value, err = c.importedValue(conv.schema.Types[0], string(op.Value))
-		}
-		if err == nil {
-			err = e.restoreJob(&op, start)
-		}
-		if err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
-		}
-		switch {
-		case e.Expires == nil:
-		case op.Act != replica.Put:
-			return fmt.Errorf(`line %d: "expires" is not allowed in a %s`, n, c.Kind.Name)
-		case !e.Expires.After(start) && time.Until(*e.Expires) > time.Minute:
-			return fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
-				"correct the clock or the group's time first", n)
-		case !e.Expires.After(start):
-			continue
-		default:
-			op.TTL = int64(e.Expires.Sub(start))
-		}
-		if err := ops.add(op); err != nil {
-			return err
-		}
-	}
-	if hasHeader && !hasTrailer {
-		return errors.New("the input is truncated: the trailer is missing")
-	}
-	return nil
-}
-
-// importedValue converts a value from the handle's OptionalType to its own type.
-func (c *Collection) importedValue(typ, data string) (_ replica.Text, err error) {
-	own := c.Types.Pin().Row.Value
-	if typ != own {
-		data, err = c.Types.Reencode(typ, data)
-	}
-	if err == nil && own != jsonvalue.Type { // JSON values are imported for all programs
-		err = coding.CheckDecodes(c.Types, data)
-	}
-	return replica.Text(data), err
-}
-
-// maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte
-// can include all field names of a type, but the codec limits it to about 1 KiB.
-func maxExportLine(keyType, valueType string) int {
-	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100, math.MaxInt/groups.MaxCallBytes)
-}
-
 // jsonConverter converts elements to and from JSON, using the type descriptions of a schema.
 type jsonConverter struct {
 	schema    *replica.Schema
@@ -385,21 +265,6 @@ func (jc *jsonConverter) element(k Kind, x *replica.Change) (e exportElement, er
 		e.Expires = &at
 	}
 	return e, nil
-}
-
-// KeyText returns an encoded key for a log message. It also works for a handle without types.
-func (c *Collection) KeyText(encoded string) string {
-	schema := c.Backend.Schema()
-	if own := c.Types.Row(); own != nil && own.Key != "" {
-		schema.Key = own.Key
-	}
-	text, err := newJSONConverter(&schema).decodeKey(schema.Key, encoded)
-	if err != nil {
-		return encoded
-	}
-	plain := string(text)
-	_ = json.Unmarshal(text, &plain) // removes the quotes of a string
-	return plain
 }
 
 // decodeKey converts the ordered encoding of a key or a priority to JSON.

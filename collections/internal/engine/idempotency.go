@@ -220,12 +220,12 @@ func (c *Collection) modifyRowIdentified(ctx context.Context, key replica.Text, 
 		}
 		s := change(row)
 		if s.err == nil {
-			s.err = c.expectRow(&checks[0], row)
+			s.err = expectRow(c.Types, &checks[0], row)
 		}
 		if s.err != nil {
 			return c.RecordedOr(ctx, o, s.err)
 		}
-		cmd := c.Command(s.op)
+		cmd := c.Coder.Command(s.op)
 		cmd.If, cmd.Identity = checks, o
 		if res, version, err := c.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			return res, version, err
@@ -260,7 +260,7 @@ func (c *Collection) SourcesAfter(ctx context.Context, id []byte) ([]replica.Sou
 func (c *Collection) DeleteSource(ctx context.Context, name string) (bool, error) {
 	switch {
 	case c.Reader:
-		return false, c.Reject(fault.ErrCannotDeleteSource)
+		return false, Reject(c.Backend, fault.ErrCannotDeleteSource)
 	case name == "" || len(name) > replica.MaxSourceName:
 		return false, fault.Rejected(fmt.Errorf("the name of a source must have 1 to %d bytes, not %d", replica.MaxSourceName, len(name)))
 	}

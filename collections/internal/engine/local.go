@@ -56,8 +56,14 @@ func (i *Local) init(net *mosaik.Network, k Kind, o *Config) error {
 	return nil
 }
 
-func (i *Local) newLogger() *slog.Logger {
+// NewLogger returns a logger that names the collection.
+func (i *Local) NewLogger() *slog.Logger {
 	return i.Node.Logger.With("collection", i.Name, "kind", i.Kind.Name)
+}
+
+// OpenError adds the kind and the name to an error that prevents a handle from opening.
+func (i *Local) OpenError(err error) error {
+	return fmt.Errorf("collections: %s %q: %w", i.Kind.Name, i.Name, err)
 }
 
 // isSame reports whether two states belong to the same collection on the same node.

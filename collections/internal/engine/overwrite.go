@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -42,6 +43,9 @@ func Overwrites(op *replica.Op) bool {
 	return op.Act.ReplacesValue() && op.Act != replica.PutEphemeral && !op.IsUnique()
 }
 
+// policyCache caches the merge policy of a collection for policyLifetime. It is safe for concurrent use.
+type policyCache struct{ latest atomic.Pointer[cachedPolicy] }
+
 // cachedPolicy is a result of reproposes.
 type cachedPolicy struct {
 	reproposes bool
@@ -49,27 +53,27 @@ type cachedPolicy struct {
 }
 
 // reproposes returns exchange.Status.Reproposes. The handle's types must be declared, so that the member knows the policy.
-func (c *Collection) reproposes(ctx context.Context) (bool, error) {
-	if p := c.mergePolicy.Load(); p != nil && time.Now().Before(p.expires) {
+func (c *policyCache) reproposes(ctx context.Context, b Backend) (bool, error) {
+	if p := c.latest.Load(); p != nil && time.Now().Before(p.expires) {
 		return p.reproposes, nil
 	}
 	x := &exchange.Describe{Stale: true, WithStatus: true}
-	if err := c.Backend.Perform(ctx, x, exchange.CallRead); err != nil || x.Status == nil {
+	if err := b.Perform(ctx, x, exchange.CallRead); err != nil || x.Status == nil {
 		return false, fault.AsNotApplied(err)
 	}
-	c.mergePolicy.Store(&cachedPolicy{x.Status.Reproposes, time.Now().Add(policyLifetime)})
+	c.latest.Store(&cachedPolicy{x.Status.Reproposes, time.Now().Add(policyLifetime)})
 	return x.Status.Reproposes, nil
 }
 
 // putMessage executes a Put without an identity as an Update, so that concurrent calls for one key share commands and take turns.
 func (c *Collection) putMessage(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
 	if !c.Declared.Load() {
-		return c.Apply(ctx, c.Command(op))
+		return c.Apply(ctx, c.Coder.Command(op))
 	}
-	if reproposes, err := c.reproposes(ctx); err != nil {
+	if reproposes, err := c.mergePolicy.reproposes(ctx, c.Backend); err != nil {
 		return new(exchange.Reply), 0, err
 	} else if reproposes { // an Update always has a condition
-		return c.Apply(ctx, c.Command(op))
+		return c.Apply(ctx, c.Coder.Command(op))
 	}
 	var replaced exchange.Reply
 	_, version, err := c.modifyRow(ctx, op.Key, func(row exchange.Reply) updateStep {
@@ -85,14 +89,14 @@ func (c *Collection) putMessage(ctx context.Context, op replica.Op) (*exchange.R
 	case err == nil:
 		return &replaced, version, nil
 	case slices.ContainsFunc([]error{groups.ErrTooLarge, fault.ErrTypeMismatch, codec.ErrLoss, codec.ErrMalformed}, isCause):
-		return c.Apply(ctx, c.Command(op)) // the row may be stale, or may need no condition
+		return c.Apply(ctx, c.Coder.Command(op)) // the row may be stale, or may need no condition
 	default:
 		return new(exchange.Reply), 0, err
 	}
 }
 
 // preserveExpected returns the operations of a conditional write, with the unknown fields of the values that its checks expect.
-func (c *Collection) preserveExpected(cmd *replica.Command) (ops []replica.Op, err error) {
+func (c *Coder) preserveExpected(cmd *replica.Command) (ops []replica.Op, err error) {
 	expected := make(map[replica.Text]*replica.Text, len(cmd.If))
 	for _, check := range cmd.If {
 		expected[check.Key] = check.Value
@@ -100,8 +104,8 @@ func (c *Collection) preserveExpected(cmd *replica.Command) (ops []replica.Op, e
 	ops = slices.Clone(cmd.Do)
 	for i, op := range ops {
 		if old := expected[op.Key]; old != nil && Overwrites(&op) {
-			if ops[i].Value, err = c.Types.Preserve(c.Types.Pin().Row.Value, string(*old), op.Value); err != nil {
-				c.Backend.Abort(err)
+			if ops[i].Value, err = c.types.Preserve(c.types.Pin().Row.Value, string(*old), op.Value); err != nil {
+				c.backend.Abort(err)
 				return nil, err
 			}
 		}
@@ -116,7 +120,7 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 		return executeTracked(ctx, c, cmd)
 	}
 	var err error
-	if w.omitsConditions, err = c.reproposes(ctx); err != nil {
+	if w.omitsConditions, err = c.mergePolicy.reproposes(ctx, c.Backend); err != nil {
 		return new(exchange.Reply), 0, err
 	}
 	defer w.endTurn()
@@ -228,7 +232,7 @@ func (w *overwrite) send(ctx context.Context) (*exchange.Reply, groups.Index, er
 // endTurn leaves the wait queue.
 func (w *overwrite) endTurn() {
 	if w.turn != 0 {
-		w.EndTurn(w.turn)
+		w.Local.EndTurn(w.turn)
 	}
 	if w.isQueued {
 		w.AbandonTurn(QueuedTurn{Turn: w.turn})
@@ -302,7 +306,7 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int)
 		w.merged.Since, w.merged.History, w.merged.V3 = x.Since, x.History, true
 		w.isContended = w.isContended || x.Contended
 		return 0
-	case w.expectRow(&check, x.Result()) == nil: // no check matches a value that the handle cannot hold
+	case expectRow(w.Types, &check, x.Result()) == nil: // no check matches a value that the handle cannot hold
 		w.merged.If = append(w.merged.If, check)
 		w.isContended = w.isContended || (x.Contended && len(w.targets) == 1) // a waiting batch would make all rows contended
 		return len(op.Key) + len(x.Row.Value.Data)

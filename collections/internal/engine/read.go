@@ -17,29 +17,32 @@ import (
 
 // Row is an encoded element.
 type Row struct {
-	coll                 any // the *Collection whose types decode the row; see Handle
+	coder                any // the *Coder that decodes the row; see Handle
 	Key, priority, value string
 	Type                 string // type string of the value
 }
 
 // RowOf builds a row and resolves the type of its value in the schema.
-func (c *Collection) RowOf(s *replica.Schema, key, priority string, value replica.Value) Row {
+func (c *Coder) RowOf(s *replica.Schema, key, priority string, value replica.Value) Row {
 	c.AdoptPriorityType(s)
 	return c.NewRow(key, priority, value.Data, s.Type(value.Type))
 }
 
 // NewRow returns a row whose value has the type string typ.
-func (c *Collection) NewRow(key, priority, value, typ string) Row {
+func (c *Coder) NewRow(key, priority, value, typ string) Row {
 	return Row{c, key, priority, value, typ}
 }
 
 // DecodeValue decodes the row's value, if it has one. After an error, the row counts as skipped, and a transaction cannot
 // commit, because its writes may depend on the row's absence.
 func (r *Row) DecodeValue(v any) error {
-	c := r.coll.(*Collection)
-	err := c.Types.DecodeEntry(r.Key, r.Type, r.value, v)
-	if err != nil && c.InTxn {
-		c.Backend.Abort(fault.CannotHold(err))
+	c := r.coder.(*Coder)
+	err := c.types.DecodeEntry(r.Key, r.Type, r.value, v)
+	if err == nil {
+		return nil
+	}
+	if t, inTxn := c.backend.(Transaction); inTxn {
+		t.Abort(fault.CannotHold(err))
 	}
 	return err
 }
@@ -47,31 +50,31 @@ func (r *Row) DecodeValue(v any) error {
 // Read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types
 // cannot decode a part.
 func (r *Row) Read(key, priority, value any) bool {
-	c := r.coll.(*Collection)
+	c := r.coder.(*Coder)
 	var err error
 	if key != nil {
-		err = c.Types.DecodeKey(r.Key, key)
+		err = c.types.DecodeKey(r.Key, key)
 	}
 	if err == nil && priority != nil {
-		err = c.PriorityTypes.DecodeKey(r.priority, priority)
+		err = c.priorities.DecodeKey(r.priority, priority)
 	}
 	if err != nil {
-		c.Types.Skipped.Add(r.Key, r.value, err)
+		c.types.Skipped.Add(r.Key, r.value, err)
 	}
 	return err == nil && (value == nil || r.DecodeValue(value) == nil)
 }
 
 // Decode is like Read for a read that returns an error instead of skipping the row. The error matches ErrTypeMismatch.
 func (r *Row) Decode(key, priority, value any) (err error) {
-	c := r.coll.(*Collection)
+	c := r.coder.(*Coder)
 	if key != nil {
-		err = c.Types.DecodeKey(r.Key, key)
+		err = c.types.DecodeKey(r.Key, key)
 	}
 	if err == nil && priority != nil {
-		err = c.PriorityTypes.DecodeKey(r.priority, priority)
+		err = c.priorities.DecodeKey(r.priority, priority)
 	}
 	if err == nil && value != nil {
-		err = c.Types.DecodeValue(r.Type, r.value, value)
+		err = c.types.DecodeValue(r.Type, r.value, value)
 		if err != nil && key != nil && r.Key != "" {
 			err = fmt.Errorf("key %.80s: %w", fmt.Sprint(reflect.ValueOf(key).Elem()), err)
 		}
@@ -86,7 +89,7 @@ func (r *Row) Decode(key, priority, value any) (err error) {
 // releases the job. Other reads must not do that, because the row would appear to be missing.
 func (r *Row) ReadJob(key, priority, value any) (ok bool) {
 	if p := panics.Catch(func() { ok = r.Read(key, priority, value) }); p != nil {
-		r.coll.(*Collection).ReportDecoderPanic(p)
+		r.coder.(*Coder).ReportDecoderPanic(p)
 	}
 	return ok
 }
@@ -104,95 +107,28 @@ type RunningJob struct {
 
 // NoteOwnReplacement records that a handler is about to replace or remove its own job. The handler is then not canceled
 // in the middle of that write.
-func (c *Collection) NoteOwnReplacement(ctx context.Context, cmd *replica.Command) {
+func (i *Local) NoteOwnReplacement(ctx context.Context, cmd *replica.Command) {
 	j, _ := ctx.Value(RunningJobKey{}).(*RunningJob)
-	if j == nil || !j.Queue.isSame(c.Local) {
+	if j == nil || !j.Queue.isSame(i) {
 		return
 	}
-	for i := range cmd.Do {
-		if cmd.Do[i].MayRemove(j.Key) {
+	for n := range cmd.Do {
+		if cmd.Do[n].MayRemove(j.Key) {
 			j.ReplacedItself.Store(true)
 		}
 	}
 }
 
-// AdoptPriorityType sets the priority type of a JSON handle from the schema.
-func (c *Collection) AdoptPriorityType(s *replica.Schema) {
-	if c.PriorityTypes != nil && c.PriorityTypes.KeysUnknown() && s.Declared() {
-		c.PriorityTypes.AdoptSchema(&replica.Schema{Key: s.Priority, Types: s.Types[:1]})
-	}
-}
-
-// settlePriorityType is AdoptPriorityType with the backend's schema.
-func (c *Collection) settlePriorityType() {
-	if c.PriorityTypes.KeysUnknown() {
-		c.AdoptPriorityType(new(c.Backend.Schema()))
-	}
-}
-
-// encodePriority returns the ordered encoding of a priority.
-func (c *Collection) encodePriority(p any) (replica.Text, error) {
-	c.settlePriorityType()
-	text, err := c.PriorityTypes.EncodeKey(p)
-	return replica.Text(text), c.Reject(err)
-}
-
-// encodePriorityBound returns the ordered encoding of a range bound, which need not be a valid priority.
-func (c *Collection) encodePriorityBound(p any) (replica.Text, error) {
-	c.settlePriorityType()
-	text, err := c.PriorityTypes.EncodeBound(p)
-	return replica.Text(text), c.Reject(err)
-}
-
 // QueueRow is RowOf for a row of a queue.
-func (c *Collection) QueueRow(s *replica.Schema, x replica.Row) *Row {
+func (c *Coder) QueueRow(s *replica.Schema, x replica.Row) *Row {
 	r := c.RowOf(s, x.Key, x.Priority, x.Value)
 	return &r
 }
 
-// Pop implements Handle.
-func (c *Collection) Pop(ctx context.Context, act replica.Action) (*Row, Outcome, error) {
-	if err := c.PrepareWrite(ctx); err != nil {
-		return nil, Outcome{}, err
-	}
-	res, version, err := c.ApplyRemoval(ctx, replica.Op{Act: act})
-	if err != nil || !res.OK {
-		return nil, OutcomeOf(res, version), err
-	}
-	return c.ResultRow(res), OutcomeOf(res, version), nil
-}
-
 // ResultRow returns the queue row in the result of a pop or a claim.
-func (c *Collection) ResultRow(a *exchange.Reply) *Row {
+func (c *Coder) ResultRow(a *exchange.Reply) *Row {
 	c.settlePriorityType()
 	return new(c.NewRow(a.Key, a.Priority, a.Value.Data, a.Type))
-}
-
-// RemoveRange implements Handle. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
-func (c *Collection) RemoveRange(ctx context.Context, from, to any, exclusive bool) (Outcome, error) {
-	if err := c.PrepareWrite(ctx); err != nil {
-		return Outcome{}, err
-	}
-	op := replica.Op{Act: replica.DeleteRange}
-	var err error
-	if from != nil {
-		if op.Key, err = c.encodePriorityBound(from); err != nil {
-			return Outcome{}, err
-		}
-		if exclusive {
-			op.Key += "\xff"
-		}
-	}
-	if to != nil {
-		if op.To, err = c.encodePriorityBound(to); err != nil {
-			return Outcome{}, err
-		}
-		if !exclusive {
-			op.To += "\x00"
-		}
-	}
-	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
-	return CountOutcome(res.Count, version, res.Replayed), err
 }
 
 // Event is an encoded change.
@@ -233,7 +169,7 @@ func (e *Event) Read(key, newValue, oldValue any) bool {
 }
 
 // EventsOf returns a function that converts the changes of a replica and passes them to yield.
-func (c *Collection) EventsOf(yield func(*Event) bool) func(*replica.Schema, *replica.Change, groups.Index) bool {
+func (c *Coder) EventsOf(yield func(*Event) bool) func(*replica.Schema, *replica.Change, groups.Index) bool {
 	var hidden *replica.Change // first of the two changes that import a failed job; see replica.Command.TranslateFailed
 	return func(s *replica.Schema, x *replica.Change, resume groups.Index) bool {
 		switch top := string(replica.TopPriority); {

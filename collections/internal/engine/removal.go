@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // A pop must not lose an element that its caller cannot decode. The replicas check that by the descriptions of the types, but they
@@ -32,52 +32,66 @@ const (
 	maxTurnConflicts = 5
 )
 
-// ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
+// applyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
 // element.
-func (c *Collection) ApplyRemoval(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
+func (c *Collection) applyRemoval(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
 	if err := c.settleTypes(ctx, nil, nil); err != nil {
 		return new(exchange.Reply), 0, err
 	}
 	op.Value = c.Types.GoType()
 	if c.Types.OpaqueRows() && !c.InTxn {
-		return c.removeOpaque(ctx, op)
+		id, err := c.WriteID(ctx)
+		if err != nil {
+			return new(exchange.Reply), 0, err
+		}
+		r := opaqueRemoval{c, c.Coder.Command(op)}
+		r.cmd.Identity = id.Identity(&r.cmd, 0)
+		return r.run(ctx)
 	}
-	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
+	res, version, err := c.ApplyIdentified(ctx, c.Coder.Command(op))
 	if c.Types.OpaqueRows() && err == nil {
-		if cause := c.decodeError(res); cause != nil { // the transaction has changed only its copy
-			return new(exchange.Reply), 0, c.Reject(cause)
+		if cause := c.Coder.decodeError(res); cause != nil { // the transaction has changed only its copy
+			return new(exchange.Reply), 0, Reject(c.Backend, cause)
 		}
 	}
 	return res, version, err
 }
 
-// removeOpaque is ApplyRemoval for opaque types outside of a transaction.
-func (c *Collection) removeOpaque(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
-	id, err := c.WriteID(ctx)
-	if err != nil {
-		return new(exchange.Reply), 0, err
+// popGate admits one conditional pop of a handle at a time, because concurrent ones would conflict with each other.
+type popGate struct {
+	turn   chan struct{} // semaphore
+	rounds atomic.Uint64 // number of conditional pops that have ended
+}
+
+// opaqueRemoval is a removal outside of a transaction, by a handle with an opaque type. Its methods have value
+// receivers, so that a condition or a turn applies to only one attempt.
+type opaqueRemoval struct {
+	coll *Collection
+	cmd  replica.Command
+}
+
+// run makes attempts until one does not conflict.
+func (r opaqueRemoval) run(ctx context.Context) (*exchange.Reply, groups.Index, error) {
+	c, hasIdentity := r.coll, r.cmd.Identity != nil
+	if !hasIdentity && !c.Types.MayRejectRows() {
+		res, version, err := c.Apply(ctx, r.cmd)
+		return r.checkRemoved(ctx, res, version, err)
 	}
-	cmd := c.Command(op)
-	cmd.Identity = id.Identity(&cmd, 0)
-	if cmd.Identity == nil && !c.Types.MayRejectRows() {
-		res, version, err := c.Apply(ctx, cmd)
-		return c.checkRemoved(ctx, cmd, res, version, err)
-	}
-	firstRound := c.popRounds.Load()
+	gate := &c.pops
+	firstRound := gate.rounds.Load()
 	for conflicts := 1; ; conflicts++ {
-		// Concurrent conditional pops would conflict with each other.
-		if err := Acquire(ctx, c.popTurn); err != nil {
+		if err := Acquire(ctx, gate.turn); err != nil {
 			return new(exchange.Reply), 0, err
 		}
-		if cmd.Identity == nil && c.popRounds.Load()-firstRound >= maxPopRounds {
-			<-c.popTurn
-			return c.readAndRemove(ctx, cmd, false)
+		if !hasIdentity && gate.rounds.Load()-firstRound >= maxPopRounds {
+			<-gate.turn
+			return r.readAndRemove(ctx, false)
 		}
-		res, version, err := c.readAndRemove(ctx, cmd, true)
-		c.popRounds.Add(1)
-		<-c.popTurn
-		if cmd.Identity != nil && mustRetry(res, err) && conflicts%maxPopRounds == 0 {
-			res, version, err = c.removeInTurn(ctx, cmd)
+		res, version, err := r.readAndRemove(ctx, true)
+		gate.rounds.Add(1)
+		<-gate.turn
+		if hasIdentity && mustRetry(res, err) && conflicts%maxPopRounds == 0 {
+			res, version, err = r.removeInTurn(ctx)
 		}
 		if !mustRetry(res, err) {
 			return res, version, err
@@ -94,21 +108,21 @@ func mustRetry(res *exchange.Reply, err error) bool {
 }
 
 // removeInTurn attempts a conditional removal in the wait queue. The result may be a conflict.
-func (c *Collection) removeInTurn(ctx context.Context, cmd replica.Command) (res *exchange.Reply, version groups.Index, err error) {
-	cmd.Turn = c.BeginTurn()
+func (r opaqueRemoval) removeInTurn(ctx context.Context) (res *exchange.Reply, version groups.Index, err error) {
+	r.cmd.Turn = r.coll.BeginTurn()
 	defer func() {
-		c.EndTurn(cmd.Turn)
+		r.coll.Local.EndTurn(r.cmd.Turn)
 		if err != nil || res.Problem != replica.None {
-			c.AbandonTurn(QueuedTurn{Turn: cmd.Turn})
+			r.coll.AbandonTurn(QueuedTurn{Turn: r.cmd.Turn})
 		}
 	}()
 	for conflicts := 0; conflicts < maxTurnConflicts; {
-		if res, version, err = c.readAndRemove(ctx, cmd, true); !mustRetry(res, err) {
+		if res, version, err = r.readAndRemove(ctx, true); !mustRetry(res, err) {
 			break
 		}
 		if res.Problem != replica.MustWait {
 			conflicts++
-		} else if err := c.Backend.AwaitTurn(ctx, &replica.Command{Turn: cmd.Turn}); err != nil {
+		} else if err := r.coll.Backend.AwaitTurn(ctx, &replica.Command{Turn: r.cmd.Turn}); err != nil {
 			return new(exchange.Reply), 0, fault.AsNotApplied(err)
 		}
 	}
@@ -116,36 +130,37 @@ func (c *Collection) removeInTurn(ctx context.Context, cmd replica.Command) (res
 }
 
 // readAndRemove executes a removal if the handle can decode the next element. If conditional is set, the result may be a conflict.
-func (c *Collection) readAndRemove(ctx context.Context, cmd replica.Command, conditional bool) (*exchange.Reply, groups.Index, error) {
-	x, next, err := c.readNext(ctx, cmd.Do[0])
+func (r opaqueRemoval) readAndRemove(ctx context.Context, conditional bool) (*exchange.Reply, groups.Index, error) {
+	x, next, err := r.readNext(ctx)
 	if errors.Is(err, fault.ErrTypeMismatch) {
-		res, version, err := c.RecordedOr(ctx, cmd.Identity, fault.NotApplied(err))
-		return c.checkRemoved(ctx, cmd, res, version, err)
+		res, version, err := r.coll.RecordedOr(ctx, r.cmd.Identity, fault.NotApplied(err))
+		return r.checkRemoved(ctx, res, version, err)
 	}
 	if err != nil {
 		return new(exchange.Reply), 0, fault.AsNotApplied(err)
 	}
 	if conditional {
-		cmd.Since, cmd.History, cmd.V3 = x.Condition(), x.History, true
+		r.cmd.Since, r.cmd.History, r.cmd.V3 = x.Condition(), x.History, true
 	}
-	res, version, err := c.Apply(ctx, cmd)
+	res, version, err := r.coll.Apply(ctx, r.cmd)
 	if err == nil && res.Key == next.Key && res.Priority == next.Priority && res.Value == next.Value {
 		return res, version, nil
 	}
-	return c.checkRemoved(ctx, cmd, res, version, err)
+	return r.checkRemoved(ctx, res, version, err)
 }
 
-// readNext reads the element that op would remove, and returns the result that op would have. It fails with ErrTypeMismatch if the
-// handle cannot decode the element. A member that is behind only causes a conflict, so a read must be linearizable only to confirm that.
-func (c *Collection) readNext(ctx context.Context, op replica.Op) (*exchange.ReadRow, *exchange.Reply, error) {
+// readNext reads the element that the command would remove, and returns the result that the command would have. It
+// fails with ErrTypeMismatch if the handle cannot decode the element. A member that is behind only causes a conflict,
+// so a read must be linearizable only to confirm that.
+func (r opaqueRemoval) readNext(ctx context.Context) (*exchange.ReadRow, *exchange.Reply, error) {
 	for stale := true; ; stale = false {
-		x := exchange.ReadNext(op, stale)
-		if err := c.Backend.Perform(ctx, x, exchange.ModeOf(stale)); err != nil {
+		x := exchange.ReadNext(r.cmd.Do[0], stale)
+		if err := r.coll.Backend.Perform(ctx, x, exchange.ModeOf(stale)); err != nil {
 			return nil, nil, err
 		}
 		if x.Found && x.Row.Job.State != replica.JobReady { // a member of v0.14 has not skipped the jobs that a pop skips
 			page := x.ReadyPage()
-			if err := c.Backend.Perform(ctx, page, exchange.ModeOf(page.Stale)); err != nil {
+			if err := r.coll.Backend.Perform(ctx, page, exchange.ModeOf(page.Stale)); err != nil {
 				return nil, nil, err
 			}
 			x.Found = len(page.Rows) > 0
@@ -158,48 +173,26 @@ func (c *Collection) readNext(ctx context.Context, op replica.Op) (*exchange.Rea
 			*next = x.Result()
 			next.Key, next.Priority = x.Row.Key, x.Row.Priority
 		}
-		if err := c.decodeError(next); err == nil || !stale {
+		if err := r.coll.Coder.decodeError(next); err == nil || !stale {
 			return x, next, err
 		}
 	}
 }
 
-// decodeError returns an ErrTypeMismatch if the handle cannot decode the element in the result of a removal.
-func (c *Collection) decodeError(res *exchange.Reply) (err error) {
-	if !res.OK {
-		return nil
-	}
-	p := panics.Catch(func() {
-		err = c.Types.CheckValueDecodes(res.Type, res.Value.Data)
-		if err == nil && c.Kind.Prioritized {
-			c.settlePriorityType()
-			err = errors.Join(c.Types.CheckKeyDecodes(res.Key), c.PriorityTypes.CheckKeyDecodes(res.Priority))
-		}
-	})
-	if p != nil {
-		c.ReportDecoderPanic(p)
-		err = p
-	}
-	if err == nil {
-		return nil
-	}
-	return fault.CannotHold(err)
-}
-
 // checkRemoved returns the outcome of a removal, unless the handle cannot decode the removed element. It then puts the element back.
-func (c *Collection) checkRemoved(ctx context.Context, cmd replica.Command, res *exchange.Reply, version groups.Index, err error) (*exchange.Reply, groups.Index, error) {
+func (r opaqueRemoval) checkRemoved(ctx context.Context, res *exchange.Reply, version groups.Index, err error) (*exchange.Reply, groups.Index, error) {
 	if err != nil {
 		return res, version, err
 	}
-	cause := c.decodeError(res)
+	cause := r.coll.Coder.decodeError(res)
 	switch {
 	case cause == nil:
 		return res, version, nil
-	case cmd.Identity != nil:
+	case r.cmd.Identity != nil:
 		return new(exchange.Reply), 0, fmt.Errorf("collections: an earlier call has removed the element; repeat this call in a program that can decode it: %w", cause)
 	}
-	first := make(chan error, 1)
-	started := c.Background(func() { c.putBack(cmd.Do[0], res, first) }) // it must outlast ctx
+	c, op, first := r.coll, r.cmd.Do[0], make(chan error, 1)
+	started := c.Lifetime.TryGo(func() { c.putBack(op, res, first) }) // it must outlast ctx
 	if !started {
 		first <- groups.ErrClosed
 	}
@@ -220,7 +213,7 @@ func (c *Collection) putBack(op replica.Op, removed *exchange.Reply, first chan<
 	row := c.Types.Current.Load().Row
 	row.Value = removed.Type
 	var err error
-	c.Retry(c.Lifetime, func(ctx context.Context) error {
+	Retry(c.Lifetime.Context, c.Backend, func(ctx context.Context) error {
 		var res *exchange.Reply
 		res, _, err = c.Apply(ctx, replica.PutBackCommand(row.Digest(), op, &removed.Result))
 		if err == nil && op.Act == replica.Remove && !res.OK { // the list has become shorter than the position
@@ -236,6 +229,6 @@ func (c *Collection) putBack(op replica.Op, removed *exchange.Reply, first chan<
 		return nil // after an unknown outcome, a repetition could add the element twice
 	})
 	if err != nil {
-		c.NewLogger().Error("a pop has removed an element that this program cannot decode, and may not have put it back", "err", err)
+		c.Local.NewLogger().Error("a pop has removed an element that this program cannot decode, and may not have put it back", "err", err)
 	}
 }

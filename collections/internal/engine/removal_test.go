@@ -31,9 +31,12 @@ func TestPopReadsReadyJobFromPreviousRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Collection{Backend: previousMember{}, Types: types}
+	c := new(Collection)
+	c.SetBackend(previousMember{})
+	c.SetTypes(types)
 	for act, want := range map[replica.Action]string{replica.PopMin: "lowest", replica.PopMax: "highest"} {
-		if _, next, err := c.readNext(t.Context(), replica.Op{Act: act}); err != nil || next.Key != want {
+		r := opaqueRemoval{c, replica.NewCommand(0, replica.Op{Act: act})}
+		if _, next, err := r.readNext(t.Context()); err != nil || next.Key != want {
 			t.Errorf("readNext returns %+v and %v, want the key %q", next, err, want)
 		}
 	}

@@ -73,7 +73,7 @@ func monitorStage(ctx context.Context, c *Collection, o *replica.Identity, dupli
 		return
 	}
 	if monitorOf(c).recordStep(c, o.Name, a, duplicate) {
-		c.NewLogger().Warn("all writes of a stage have been duplicates, which is expected after a crash or a Seek; "+
+		c.Local.NewLogger().Warn("all writes of a stage have been duplicates, which is expected after a crash or a Seek; "+
 			"to rebuild the target, delete the source in it", "source", o.Name, "log", a.Source.Name, "cursor", a.Delivery.Cursor.Name)
 	}
 }

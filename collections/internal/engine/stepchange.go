@@ -51,9 +51,9 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 }
 
 // WarnAboutExport logs a warning if an export of a queue with a status loses the steps of dead letters.
-func (c *Collection) WarnAboutExport(s *exchange.Status) {
+func (i *Local) WarnAboutExport(s *exchange.Status) {
 	if s.Steps && s.Jobs.Failed > 0 {
-		c.NewLogger().Warn("an export does not identify jobs for their steps, so an imported dead letter will repeat the steps that it has made; "+
+		i.NewLogger().Warn("an export does not identify jobs for their steps, so an imported dead letter will repeat the steps that it has made; "+
 			"retry it in this queue, or use a backup", "dead_letters", s.Jobs.Failed)
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // Timeout returns d, or a longer timeout if the quorum is too distant or its disks are too slow for d.
-func (c *Collection) Timeout(d time.Duration) time.Duration {
-	delay := c.Backend.Delay()
+func Timeout(b Backend, d time.Duration) time.Duration {
+	delay := b.Delay()
 	return max(d, timeouts.Commands.ForDisk(delay.RoundTrip, delay.Sync))
 }
 
@@ -18,14 +18,14 @@ func (c *Collection) Timeout(d time.Duration) time.Duration {
 const minDistance = 10 * time.Millisecond
 
 // Distance returns the round-trip time to the quorum, or zero if the quorum is near.
-func (c *Collection) Distance() time.Duration {
-	if roundTrip := c.Backend.Delay().RoundTrip; roundTrip >= minDistance {
+func Distance(b Backend) time.Duration {
+	if roundTrip := b.Delay().RoundTrip; roundTrip >= minDistance {
 		return roundTrip
 	}
 	return 0
 }
 
-// WithProgressTimeout returns a context that is canceled after [Collection.Timeout] of d, with the cause
+// WithProgressTimeout returns a context that is canceled after [Timeout] of d, with the cause
 // context.DeadlineExceeded. While the handle is open, the time that its data spends on a slow link does not count.
 func (c *Collection) WithProgressTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -52,11 +52,11 @@ type progressTimer struct {
 func (t *progressTimer) check() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.coll.Lifetime.Err() == nil && t.coll.Backend.Delay().Transferring {
+	if t.coll.Lifetime.Context.Err() == nil && t.coll.Backend.Delay().Transferring {
 		t.interval = PollInterval
 	} else {
 		t.waited += t.interval
-		t.interval = min(t.coll.Timeout(t.timeout)-t.waited, PollInterval)
+		t.interval = min(Timeout(t.coll.Backend, t.timeout)-t.waited, PollInterval)
 	}
 	if t.interval <= 0 {
 		t.cancel(context.DeadlineExceeded)
@@ -73,10 +73,10 @@ func (t *progressTimer) stop() {
 }
 
 // OnShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
-// once its context is done, which is after [Collection.Timeout] of ShutdownTimeout at the latest.
+// once its context is done, which is after [Timeout] of ShutdownTimeout at the latest.
 func (c *Collection) OnShutdown(f func(context.Context)) (unregister func()) {
 	return c.Hooks.add(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, c.Timeout(ShutdownTimeout))
+		ctx, cancel := context.WithTimeout(ctx, Timeout(c.Backend, ShutdownTimeout))
 		defer cancel()
 		f(ctx)
 	})

@@ -40,34 +40,43 @@ func commandName(cmd *replica.Command) string {
 	return name
 }
 
+// Spans creates the spans of a collection's calls and commands, and encodes their trace contexts.
+type Spans struct {
+	tracer     *tracing.Tracer // nil without tracing
+	kind, name string
+}
+
+// Spans returns the Spans of the collection.
+func (c *Collection) Spans() Spans { return Spans{c.Tracer, c.Kind.Name, c.Name} }
+
 // Attributes returns the span attributes of an operation.
-func (c *Collection) Attributes(operation string) []attribute.KeyValue {
-	return []attribute.KeyValue{dbSystem.String("mosaik"), dbCollection.String(c.Name), dbOperation.String(operation)}
+func (s Spans) Attributes(operation string) []attribute.KeyValue {
+	return []attribute.KeyValue{dbSystem.String("mosaik"), dbCollection.String(s.name), dbOperation.String(operation)}
 }
 
 // WithSpanName returns a context that names the span of a write after its operation. It returns ctx if the call is not
 // traced.
-func (c *Collection) WithSpanName(ctx context.Context, cmd *replica.Command) context.Context {
-	if !c.Tracer.Traces(ctx) {
+func (s Spans) WithSpanName(ctx context.Context, cmd *replica.Command) context.Context {
+	if !s.tracer.Traces(ctx) {
 		return ctx
 	}
 	do := commandName(cmd)
-	attrs := c.Attributes(do)
+	attrs := s.Attributes(do)
 	if n := len(cmd.Do); n > 1 {
 		attrs = append(attrs, dbBatchSize.Int(n))
 	}
-	return tracing.WithOperation(ctx, do+" "+c.Name, attrs...)
+	return tracing.WithOperation(ctx, do+" "+s.name, attrs...)
 }
 
 // batchContext returns the context for a command that several Update calls share. The command joins the trace of the
 // first traced call. Each call also has a separate span for its duration.
-func (c *Collection) batchContext(calls []*updateCall) context.Context {
+func batchContext(lifetime context.Context, tracer *tracing.Tracer, calls []*updateCall) context.Context {
 	for _, x := range calls {
-		if c.Tracer.Traces(x.ctx) {
-			return trace.ContextWithSpan(c.Lifetime, trace.SpanFromContext(x.ctx))
+		if tracer.Traces(x.ctx) {
+			return trace.ContextWithSpan(lifetime, trace.SpanFromContext(x.ctx))
 		}
 	}
-	return c.Lifetime
+	return lifetime
 }
 
 // jobTrace is the trace context that a queue stores with a job.
@@ -78,8 +87,8 @@ func (t *jobTrace) Fields(c *wirefmt.Coder) { t.FieldsWithBaggage(c) }
 
 // EncodeTrace returns the trace context of ctx as a jobTrace, or an empty string if ctx has none. Baggage that does not fit
 // into replica.MaxTraceSize is dropped.
-func (c *Collection) EncodeTrace(ctx context.Context) replica.Text {
-	parent := cmp.Or(tracing.Forwarded(ctx), c.Tracer.Parent(ctx))
+func (s Spans) EncodeTrace(ctx context.Context) replica.Text {
+	parent := cmp.Or(tracing.Forwarded(ctx), s.tracer.Parent(ctx))
 	if parent == nil {
 		return ""
 	}
@@ -103,8 +112,8 @@ func WithJobTrace(ctx context.Context, encoded string) context.Context {
 
 // ForwardJobTrace returns a context whose commands carry an encoded jobTrace, unless they already carry a trace context. It lets a
 // worker without tracing pass a job's trace on.
-func (c *Collection) ForwardJobTrace(ctx context.Context, encoded string) context.Context {
-	if encoded == "" || c.EncodeTrace(ctx) != "" {
+func (s Spans) ForwardJobTrace(ctx context.Context, encoded string) context.Context {
+	if encoded == "" || s.EncodeTrace(ctx) != "" {
 		return ctx
 	}
 	t := new(jobTrace)

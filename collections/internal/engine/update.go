@@ -22,7 +22,7 @@ func (c *Collection) Update(ctx context.Context, key any, e UpdateFunc) (out Out
 	if err := c.settleTypes(ctx, key, nil); err != nil {
 		return out, err
 	}
-	k, err := c.EncodeKey(key)
+	k, err := c.Coder.EncodeKey(key)
 	if err != nil {
 		return out, err
 	}
@@ -38,7 +38,7 @@ func (c *Collection) Update(ctx context.Context, key any, e UpdateFunc) (out Out
 	res, version, err := c.modifyRowIdentified(ctx, k, id.TentativeIdentity(&k), change)
 	if res.Replayed {
 		coding.SetZero(e.NewValue)
-		c.DecodeResult(res, e.NewValue)
+		c.Coder.DecodeResult(res, e.NewValue)
 	}
 	return OutcomeOf(res, version), err
 }
@@ -56,12 +56,12 @@ func (c *Collection) modifyRow(ctx context.Context, key replica.Text, change fun
 	}
 	s := change(row)
 	if s.err == nil {
-		s.err = c.expectRow(&checks[0], row)
+		s.err = expectRow(c.Types, &checks[0], row)
 	}
 	if s.err != nil {
 		return false, 0, s.err
 	}
-	cmd := c.Command(s.op)
+	cmd := c.Coder.Command(s.op)
 	cmd.If = checks
 	res, version, err := c.Apply(ctx, cmd)
 	if err == nil && res.Conflicted() {
@@ -74,11 +74,11 @@ func (c *Collection) modifyRow(ctx context.Context, key replica.Text, change fun
 }
 
 // expectRow makes a check require that the row is unchanged.
-func (c *Collection) expectRow(check *replica.Check, row exchange.Reply) error {
+func expectRow(t *coding.Types, check *replica.Check, row exchange.Reply) error {
 	if !row.OK {
 		return nil
 	}
-	seen, err := c.Types.CheckValue(row.Type, row.Value.Data)
+	seen, err := t.CheckValue(row.Type, row.Value.Data)
 	check.Value = &seen
 	return fault.NotApplied(err)
 }
@@ -102,32 +102,32 @@ func (c *Collection) computeStep(key replica.Text, row exchange.Reply, e *Update
 	if c.Types.HasForeignFields(e.NewValue) {
 		seen = c.Types.Seen(e.NewValue, row.Type, row.Value.Data)
 	}
-	value, err := c.EncodeOver(e.NewValue, seen)
+	value, err := c.Coder.EncodeOver(e.NewValue, seen)
 	if err == nil {
-		err = c.Reject(coding.CheckDecodes(c.Types, string(value)))
+		err = Reject(c.Backend, coding.CheckDecodes(c.Types, string(value)))
 	}
 	if err == nil {
 		value, err = c.Types.Preserve(row.Type, row.Value.Data, value)
 	}
-	s := c.putStep(key, row.OK, value)
+	s := putStep(c.Backend, key, row.OK, value)
 	s.err = err
 	return s
 }
 
 // putStep returns the step that sets the value of a row. An existing row keeps its expiry.
-func (c *Collection) putStep(key replica.Text, exists bool, value replica.Text) updateStep {
+func putStep(b Backend, key replica.Text, exists bool, value replica.Text) updateStep {
 	op := replica.Op{Act: replica.Put, Key: key, Value: value}
 	if exists {
-		op.Act, op.TTL = replica.Edit, c.Backend.RemainingTTL(key)
+		op.Act, op.TTL = replica.Edit, b.RemainingTTL(key)
 	}
 	return updateStep{op: op, keep: true}
 }
 
 // rowAfter returns the row that results from a step.
-func (c *Collection) rowAfter(s *updateStep) (row exchange.Reply) {
+func rowAfter(t *coding.Types, s *updateStep) (row exchange.Reply) {
 	row.OK = s.keep
 	if s.keep {
-		row.Value.Data, row.Type = string(s.op.Value), c.Types.Pin().Row.Value
+		row.Value.Data, row.Type = string(s.op.Value), t.Pin().Row.Value
 	}
 	return row
 }
@@ -138,21 +138,21 @@ func (c *Collection) add(ctx context.Context, op replica.Op, value any) (Outcome
 		return Outcome{}, err
 	}
 	op.To = c.Types.GoType()
-	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
+	res, version, err := c.ApplyIdentified(ctx, c.Coder.Command(op))
 	if err == nil {
-		err = c.sumError(res.Problem)
+		err = sumError(c.Types, res.Problem)
 	}
-	c.DecodeResult(res, value)
+	c.Coder.DecodeResult(res, value)
 	return OutcomeOf(res, version), err
 }
 
-func (c *Collection) sumError(p replica.Problem) error {
+func sumError(t *coding.Types, p replica.Problem) error {
 	switch p {
 	case replica.NotNumbers:
-		if c.Types.Pin().Row.Value == jsonvalue.Type {
+		if t.Pin().Row.Value == jsonvalue.Type {
 			return fmt.Errorf("%w: the amount and the stored value must be JSON numbers", fault.ErrNotNumbers)
 		}
-		_, typ := replica.SplitType(c.Types.Pin().Row.Value)
+		_, typ := replica.SplitType(t.Pin().Row.Value)
 		return fmt.Errorf("%w: their type is %s", fault.ErrNotNumbers, typ)
 	case replica.Overflow:
 		return fault.ErrOverflow

@@ -89,11 +89,11 @@ func (b *updateBatcher) drain(key replica.Text) []*updateCall {
 func (c *Collection) batchUpdate(ctx context.Context, key replica.Text, change func(exchange.Reply) updateStep) (keep bool, version groups.Index, err error) {
 	if c.Tracer.Traces(ctx) {
 		var span trace.Span
-		ctx, span = c.Tracer.Start(ctx, "update "+c.Name, trace.SpanKindInternal, trace.WithAttributes(c.Attributes("update")...))
+		ctx, span = c.Tracer.Start(ctx, "update "+c.Name, trace.SpanKindInternal, trace.WithAttributes(c.Spans().Attributes("update")...))
 		defer span.End()
 	}
 	x := &updateCall{ctx: ctx, row: make(chan exchange.Reply), step: make(chan updateStep, 1), done: make(chan updateResult, 1)}
-	if c.updates.add(key, false, x) && !c.Background(func() { c.runUpdates(key) }) {
+	if c.updates.add(key, false, x) && !c.Lifetime.TryGo(func() { (&rowUpdater{coll: c, key: key}).run() }) {
 		finishUpdates(c.updates.drain(key), nil, 0, fault.NotApplied(groups.ErrClosed))
 	}
 	for {
@@ -119,80 +119,90 @@ func (c *Collection) batchUpdate(ctx context.Context, key replica.Text, change f
 
 var errPanicked = errors.New("the update function panicked")
 
-// runUpdates applies the batched calls for a row until no call is waiting.
-func (c *Collection) runUpdates(key replica.Text) {
-	turn, queued := c.BeginTurn(), false
-	defer func() { c.EndTurn(turn) }()
+// rowUpdater is the goroutine that applies the batched calls for one row.
+type rowUpdater struct {
+	coll *Collection
+	key  replica.Text
+	// turn is the place of the next command in the wait queue. It is replaced unless a command loses a conflict.
+	turn uint64
+}
+
+// run applies the calls until none is waiting.
+func (u *rowUpdater) run() {
+	c, queued := u.coll, false
+	u.turn = c.BeginTurn()
+	defer func() { c.Local.EndTurn(u.turn) }()
 	for {
 		if queued {
-			_ = c.Backend.AwaitTurn(c.Lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}) // the command reports the error
+			_ = c.Backend.AwaitTurn(c.Lifetime.Context, &replica.Command{If: []replica.Check{{Key: u.key}}, Turn: u.turn}) // the command reports the error
 		}
-		calls := c.updates.drain(key)
+		calls := c.updates.drain(u.key)
 		if len(calls) == 0 {
 			if queued {
-				c.AbandonTurn(QueuedTurn{Turn: turn})
+				c.AbandonTurn(QueuedTurn{Turn: u.turn})
 			}
 			return
 		}
-		queued = c.commitUpdates(key, turn, calls)
+		queued = u.commit(calls)
 		if !queued {
-			c.EndTurn(turn)
-			turn = c.BeginTurn()
+			c.Local.EndTurn(u.turn)
+			u.turn = c.BeginTurn()
 		}
 	}
 }
 
-// commitUpdates sends one command with the steps of the calls. It reports whether the command lost a conflict, in which
+// commit sends one command with the steps of the calls. It reports whether the command lost a conflict, in which
 // case the calls are queued again.
-func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
-	checks := []replica.Check{{Key: key}}
-	row, _, err := c.Backend.ReadRow(c.Lifetime, checks)
+func (u *rowUpdater) commit(calls []*updateCall) (lost bool) {
+	c := u.coll
+	checks := []replica.Check{{Key: u.key}}
+	row, _, err := c.Backend.ReadRow(c.Lifetime.Context, checks)
 	if err == nil {
-		if p := panics.Catch(func() { err = c.expectRow(&checks[0], row) }); p != nil {
-			c.ReportDecoderPanic(p)
+		if p := panics.Catch(func() { err = expectRow(c.Types, &checks[0], row) }); p != nil {
+			c.Coder.ReportDecoderPanic(p)
 			err = fault.NotApplied(p)
 		}
 	}
 	if err != nil {
-		c.AbandonTurn(QueuedTurn{Turn: turn})
+		c.AbandonTurn(QueuedTurn{Turn: u.turn})
 		finishUpdates(calls, nil, 0, err)
 		return false
 	}
-	calls, steps := c.collectSteps(key, row, calls)
+	calls, steps := u.collectSteps(row, calls)
 	ops := make([]replica.Op, len(steps)) // a command without operations leaves the wait queue
 	for i := range steps {
 		ops[i] = steps[i].op
 	}
-	cmd := c.Command(ops...)
-	cmd.If, cmd.Turn = checks, turn
-	res, version, err := c.Apply(c.batchContext(calls), cmd)
+	cmd := c.Coder.Command(ops...)
+	cmd.If, cmd.Turn = checks, u.turn
+	res, version, err := c.Apply(batchContext(c.Lifetime.Context, c.Tracer, calls), cmd)
 	if err == nil && res.Conflicted() {
 		for _, x := range calls {
 			x.sent.Store(false)
 		}
-		c.updates.add(key, true, calls...)
+		c.updates.add(u.key, true, calls...)
 		return true
 	}
 	mayConcernSome := errors.Is(err, fault.ErrQuotaExceeded) || fault.IsFull(err) || errors.Is(err, fault.ErrTypeMismatch)
 	if len(calls) > 1 && mayConcernSome {
-		return c.commitUpdatesSingly(key, turn, calls)
+		return u.commitSingly(calls)
 	}
 	if err != nil {
-		c.AbandonTurn(QueuedTurn{Turn: turn})
+		c.AbandonTurn(QueuedTurn{Turn: u.turn})
 	}
 	finishUpdates(calls, steps, version, err)
 	return false
 }
 
-// commitUpdatesSingly is like commitUpdates with one command per call, so that only the calls fail that need more space
+// commitSingly is like commit with one command per call, so that only the calls fail that need more space
 // or would lose fields.
-func (c *Collection) commitUpdatesSingly(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
+func (u *rowUpdater) commitSingly(calls []*updateCall) (lost bool) {
 	for _, x := range calls {
 		x.sent.Store(false)
 	}
 	for i := range calls {
-		if c.commitUpdates(key, turn, calls[i:i+1]) {
-			c.updates.add(key, false, calls[i+1:]...)
+		if u.commit(calls[i : i+1]) {
+			u.coll.updates.add(u.key, false, calls[i+1:]...)
 			return true
 		}
 	}
@@ -201,8 +211,8 @@ func (c *Collection) commitUpdatesSingly(key replica.Text, turn uint64, calls []
 
 // collectSteps runs the function of each call on the row that the previous call produced. It returns the calls that are
 // part of the command, and their steps. Calls that do not fit into the command are queued again.
-func (c *Collection) collectSteps(key replica.Text, row exchange.Reply, calls []*updateCall) (in []*updateCall, steps []updateStep) {
-	size := len(row.Value.Data)
+func (u *rowUpdater) collectSteps(row exchange.Reply, calls []*updateCall) (in []*updateCall, steps []updateStep) {
+	c, size := u.coll, len(row.Value.Data)
 	for i, x := range calls {
 		select {
 		case x.row <- row:
@@ -212,7 +222,7 @@ func (c *Collection) collectSteps(key replica.Text, row exchange.Reply, calls []
 		var s updateStep
 		select {
 		case s = <-x.step:
-		case <-c.Lifetime.Done():
+		case <-c.Lifetime.Context.Done():
 			s.err = fault.NotApplied(groups.ErrClosed)
 		}
 		if s.err != nil {
@@ -222,10 +232,10 @@ func (c *Collection) collectSteps(key replica.Text, row exchange.Reply, calls []
 		size += s.op.Size() + opOverhead
 		if size > batchSize && len(in) > 0 {
 			x.sent.Store(false)
-			c.updates.add(key, true, calls[i:]...)
+			c.updates.add(u.key, true, calls[i:]...)
 			break
 		}
-		in, steps, row = append(in, x), append(steps, s), c.rowAfter(&s)
+		in, steps, row = append(in, x), append(steps, s), rowAfter(c.Types, &s)
 	}
 	return in, steps
 }

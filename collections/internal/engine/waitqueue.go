@@ -17,7 +17,7 @@ import (
 
 // Turns issues the turns of a handle's callers, which order them in the collection's wait queue; see [replica.NewTurn].
 type Turns struct {
-	// Handle identifies the handle in its turns; see [NewHandleNumber].
+	// Handle identifies the handle in its turns; see newHandleNumber.
 	Handle uint64
 	// last is the time of the latest turn, in Unix microseconds.
 	last atomic.Uint64
@@ -39,9 +39,9 @@ var (
 	handleCount       atomic.Uint64
 )
 
-// NewHandleNumber returns a value for Turns.Handle. A turn has room for 2,048 numbers, so two processes can choose the same one.
-// A process repeats a number only after it has used all of them.
-func NewHandleNumber() uint64 {
+// newHandleNumber returns a value for Turns.Handle. A turn has room for 2,048 numbers, so two processes can choose the
+// same one. A process repeats a number only after it has used all of them.
+func newHandleNumber() uint64 {
 	return firstHandleNumber + 2*handleCount.Add(1) // a turn ignores the lowest bit
 }
 
@@ -54,30 +54,31 @@ type QueuedTurn struct {
 	KeepGrant bool
 }
 
-// NewTurn returns a turn behind all callers that are already waiting.
-func (c *Collection) NewTurn() uint64 {
+// New returns a turn behind all callers that are already waiting. now is the group's time in Unix nanoseconds.
+func (t *Turns) New(now int64) uint64 {
 	for {
-		last := c.Turns.last.Load()
-		next := max(uint64(max(c.Backend.Now(), 0)/1000), last+1)
-		if c.Turns.last.CompareAndSwap(last, next) {
-			return replica.NewTurn(next, c.Turns.Handle)
+		last := t.last.Load()
+		next := max(uint64(max(now, 0)/1000), last+1)
+		if t.last.CompareAndSwap(last, next) {
+			return replica.NewTurn(next, t.Handle)
 		}
 	}
 }
 
-// BeginTurn is NewTurn for a caller that runs a function of the user, which may take any time. The caller must call EndTurn.
+// BeginTurn returns a new turn for a caller that runs a function of the user, which may take any time. The caller must
+// call [Local.EndTurn].
 func (c *Collection) BeginTurn() uint64 {
-	turn := c.NewTurn()
+	turn := c.Turns.New(c.Backend.Now())
 	c.Local.runningTurns.Store(turn, nil)
 	return turn
 }
 
 // EndTurn records that the caller no longer uses a turn from BeginTurn.
-func (c *Collection) EndTurn(turn uint64) { c.Local.runningTurns.Delete(turn) }
+func (i *Local) EndTurn(turn uint64) { i.runningTurns.Delete(turn) }
 
 // IsTurnRunning reports whether a handle of this replica has begun a turn and not ended it, which proves that its caller has not crashed.
-func (c *Collection) IsTurnRunning(turn uint64) bool {
-	_, ok := c.Local.runningTurns.Load(turn)
+func (i *Local) IsTurnRunning(turn uint64) bool {
+	_, ok := i.runningTurns.Load(turn)
 	return ok
 }
 
@@ -87,8 +88,10 @@ const maxAbandoned = 4096
 
 // AbandonTurn removes a turn from the wait queue in the background. It retries until the group responds, because the
 // handle's other callers keep all of its turns alive, and an abandoned turn would block the wait queue.
-func (c *Collection) AbandonTurn(turn QueuedTurn) {
-	t := &c.Turns
+func (c *Collection) AbandonTurn(turn QueuedTurn) { c.Turns.abandon(turn, &c.Lifetime, c.Backend) }
+
+// abandon queues a turn for removal, and starts the goroutine that removes it unless that is running.
+func (t *Turns) abandon(turn QueuedTurn, l *Lifetime, b Backend) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.abandoned) == maxAbandoned {
@@ -100,13 +103,12 @@ func (c *Collection) AbandonTurn(turn QueuedTurn) {
 	}
 	t.abandoned = append(t.abandoned, turn)
 	if len(t.abandoned) == 1 {
-		c.Background(c.removeAbandoned)
+		l.TryGo(func() { t.removeAbandoned(l.Context, b) })
 	}
 }
 
-// removeAbandoned removes abandoned turns from the wait queue until none is left or the handle is closed.
-func (c *Collection) removeAbandoned() {
-	t := &c.Turns
+// removeAbandoned removes abandoned turns from the wait queue until none is left or ctx is done.
+func (t *Turns) removeAbandoned(ctx context.Context, b Backend) {
 	for more := true; more; {
 		t.mu.Lock()
 		batch, overflow := slices.Clone(t.abandoned), t.overflow
@@ -117,7 +119,7 @@ func (c *Collection) removeAbandoned() {
 			leaving = append(leaving, QueuedTurn{Turn: replica.NewTurn(0, t.Handle), Key: key})
 		}
 		for chunk := range slices.Chunk(leaving, maxLeaveBatch) {
-			if !c.Retry(c.Lifetime, func(ctx context.Context) error { return c.leaveWaitQueues(ctx, chunk) }) {
+			if !Retry(ctx, b, func(ctx context.Context) error { return t.leaveWaitQueues(ctx, b, chunk) }) {
 				return
 			}
 		}
@@ -135,19 +137,19 @@ func (c *Collection) removeAbandoned() {
 const maxLeaveBatch = 100
 
 // leaveWaitQueues removes turns from their wait queues, and releases the locks that were granted to them.
-func (c *Collection) leaveWaitQueues(ctx context.Context, turns []QueuedTurn) error {
+func (t *Turns) leaveWaitQueues(ctx context.Context, b Backend, turns []QueuedTurn) error {
 	cmds := make([]replica.Command, len(turns))
-	for i, t := range turns {
-		cmds[i] = replica.LeaveCommand(t.Turn, t.Key)
+	for i, queued := range turns {
+		cmds[i] = replica.LeaveCommand(queued.Turn, queued.Key)
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
-	results, err := c.Backend.ExecuteMany(ctx, cmds...)
+	results, err := b.ExecuteMany(ctx, cmds...)
 	if errors.Is(err, groups.ErrUnsupportedByMember) { // the command type of v0.2 has no wait queue
 		return nil
 	}
 	for i, a := range results {
-		if a.Token != 0 && a.Turn == turns[i].Turn && !turns[i].KeepGrant && c.Turns.ReleaseGrant != nil {
-			c.Turns.ReleaseGrant(ctx, turns[i].Key, a.Token)
+		if a.Token != 0 && a.Turn == turns[i].Turn && !turns[i].KeepGrant && t.ReleaseGrant != nil {
+			t.ReleaseGrant(ctx, turns[i].Key, a.Token)
 		}
 	}
 	return err
@@ -161,10 +163,10 @@ func (t *Turns) Pending() []QueuedTurn {
 }
 
 // Retry calls try with backoff until it succeeds. It returns false if ctx is done or the group stops first.
-func (c *Collection) Retry(ctx context.Context, try func(context.Context) error) bool {
+func Retry(ctx context.Context, b Backend, try func(context.Context) error) bool {
 	policy := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {
-		if !c.Backend.Sleep(ctx, policy.Delay(failures, rand.Float64())) {
+		if !b.Sleep(ctx, policy.Delay(failures, rand.Float64())) {
 			return false
 		}
 	}

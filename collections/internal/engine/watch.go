@@ -19,7 +19,7 @@ func WantsReady(ctx context.Context) bool { return ctx.Value(ReadyKey{}) != nil 
 
 // AddReady adds the Ready events to a watch. The watch must pass its events to deliver, and call caughtUp whenever it has delivered
 // all changes up to a position.
-func (c *Collection) AddReady(yield func(*Event) bool) (deliver func(*Event) bool, caughtUp func(groups.Index) bool) {
+func (c *Coder) AddReady(yield func(*Event) bool) (deliver func(*Event) bool, caughtUp func(groups.Index) bool) {
 	ready := false
 	deliver = func(e *Event) bool {
 		ready = ready && e.Kind != exchange.ChangeReset
@@ -37,6 +37,6 @@ func (c *Collection) AddReady(yield func(*Event) bool) (deliver func(*Event) boo
 }
 
 // WarnWatchEnded logs the error that has ended a watch, because its loop cannot return one.
-func (c *Collection) WarnWatchEnded(err error) {
-	c.NewLogger().Warn("a watch has ended, because this program cannot use the collection", "err", err)
+func (i *Local) WarnWatchEnded(err error) {
+	i.NewLogger().Warn("a watch has ended, because this program cannot use the collection", "err", err)
 }

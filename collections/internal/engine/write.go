@@ -15,53 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
-// Reject is like fault.NotApplied, and also aborts the handle's transaction.
-func (c *Collection) Reject(err error) error {
-	if err != nil {
-		c.Backend.Abort(err)
-	}
-	return fault.NotApplied(err)
-}
-
-// EncodeKey returns the ordered encoding of a key, or an empty string if key is nil.
-func (c *Collection) EncodeKey(key any) (replica.Text, error) {
-	k, err := c.Types.EncodeKey(key)
-	return replica.Text(k), c.Reject(err)
-}
-
-// EncodeValue returns the encoding of a value.
-func (c *Collection) EncodeValue(value any) (replica.Text, error) {
-	v, err := c.Types.EncodeValue(value)
-	return replica.Text(v), c.Reject(err)
-}
-
-// EncodeRequest converts a request to an operation.
-func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
-	switch r.Act {
-	case replica.Insert, replica.Replace, replica.Remove, replica.Truncate:
-		op = replica.ListOp(r.Act, r.Index, "")
-	case replica.Swap:
-		op = replica.SwapOp(r.Index, r.OtherIndex)
-	default:
-		op = replica.Op{Act: r.Act, TTL: r.TTL}
-	}
-	k, v, err := c.encodeEntry(r)
-	if err == nil && r.Value != nil {
-		err = coding.CheckDecodes(c.Types, v)
-	}
-	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.Reject(err)
-	if err == nil && r.Priority != nil {
-		op.To, err = c.encodePriority(r.Priority)
-	}
-	return op, err
-}
-
-// Command returns a command with the operations. The command has no effect unless the schema contains the handle's
-// types.
-func (c *Collection) Command(ops ...replica.Op) replica.Command {
-	return replica.NewCommand(c.Types.Digest(), ops...)
-}
-
 // Write implements Handle.
 func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, error) {
 	if err := c.PrepareWrite(ctx); err != nil {
@@ -76,22 +29,14 @@ func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, 
 	case op.Act == replica.Add:
 		return c.add(ctx, op, value)
 	case op.Act == replica.Remove:
-		res, version, err = c.ApplyRemoval(ctx, op)
-	case op.Act == replica.Put && c.Types.HasMessages() && !c.InTxn && c.TxnOf(ctx) == nil && !HasWriteID(ctx):
+		res, version, err = c.applyRemoval(ctx, op)
+	case op.Act == replica.Put && c.Types.HasMessages() && !c.InTxn && c.Local.TxnOf(ctx) == nil && !HasWriteID(ctx):
 		res, version, err = c.putMessage(ctx, op)
 	default:
-		res, version, err = c.ApplyIdentified(ctx, c.Command(op))
+		res, version, err = c.ApplyIdentified(ctx, c.Coder.Command(op))
 	}
-	c.DecodeResult(res, value)
+	c.Coder.DecodeResult(res, value)
 	return OutcomeOf(res, version), err
-}
-
-// DecodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
-// decodable value.
-func (c *Collection) DecodeResult(a *exchange.Reply, v any) {
-	if v != nil {
-		_ = c.Types.DecodeValue(a.Type, a.Value.Data, v)
-	}
 }
 
 // WriteIf implements Handle.
@@ -101,7 +46,7 @@ func (c *Collection) WriteIf(ctx context.Context, old any, r Request, value any)
 		return Outcome{}, err
 	}
 	if res.Problem != replica.None || res.Replayed && IsStep(ctx) {
-		c.DecodeResult(res, value)
+		c.Coder.DecodeResult(res, value)
 	}
 	out := OutcomeOf(res, version)
 	out.OK = res.Problem == replica.None || res.Problem == replica.Duplicate && IdentifiesItem(ctx)
@@ -135,7 +80,7 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 	if op.Act == replica.Edit {
 		op.TTL = c.Backend.RemainingTTL(op.Key)
 	}
-	cmd := c.Command(op)
+	cmd := c.Coder.Command(op)
 	cmd.If = []replica.Check{check}
 	return c.applyChecked(ctx, cmd, replica.MethodConditional, op.Act != replica.Delete && !op.Act.Pushes())
 }
@@ -158,7 +103,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 	}
 	given := cmd.Do
 	if c.Types.HasMessages() {
-		if cmd.Do, err = c.preserveExpected(&cmd); err != nil {
+		if cmd.Do, err = c.Coder.preserveExpected(&cmd); err != nil {
 			return new(exchange.Reply), 0, err
 		}
 	}
@@ -168,7 +113,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 			return res, version, err
 		}
 		adjusted := slices.ContainsFunc(cmd.If, func(check replica.Check) bool {
-			return string(check.Key) == res.Key && c.adjustExpected(res, check.Value)
+			return string(check.Key) == res.Key && adjustExpected(c.Types, res, check.Value)
 		})
 		switch {
 		case cmd.Identity.IsCallerSlot(): // the slot has recorded the failure
@@ -198,11 +143,11 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 // adjustExpected handles a check that failed only because the stored value was written with another version of the
 // type, or is JSON or an opaque value in another form. It then sets expected to the encoding that the replica compares with,
 // and returns true.
-func (c *Collection) adjustExpected(a *exchange.Reply, expected *replica.Text) bool {
-	if !a.OK || expected == nil || !c.Types.Equals(a.Type, a.Value.Data, string(*expected)) {
+func adjustExpected(t *coding.Types, a *exchange.Reply, expected *replica.Text) bool {
+	if !a.OK || expected == nil || !t.Equals(a.Type, a.Value.Data, string(*expected)) {
 		return false
 	}
-	text, err := c.Types.CheckValue(a.Type, a.Value.Data)
+	text, err := t.CheckValue(a.Type, a.Value.Data)
 	if err != nil || text == *expected {
 		return false
 	}
@@ -219,7 +164,7 @@ func (c *Collection) Count(ctx context.Context, r Request) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
+	res, version, err := c.ApplyIdentified(ctx, c.Coder.Command(op))
 	return CountOutcome(res.Count, version, res.Replayed), err
 }
 
@@ -248,26 +193,18 @@ func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcom
 		return out, err
 	}
 	if a.Problem == replica.QueueFull {
-		return Outcome{Evicted: true}, c.RejectPush(ctx)
+		return Outcome{Evicted: true}, RejectPush(ctx, c.Backend)
 	}
-	c.DecodeResult(a, value)
-	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), EvictedKey: c.EvictedKey(a), Duplicate: a.Replayed}, nil
+	c.Coder.DecodeResult(a, value)
+	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), EvictedKey: c.Coder.EvictedKey(a), Duplicate: a.Replayed}, nil
 }
 
-// RejectPush returns the error of a push with the problem replica.QueueFull.
-func (c *Collection) RejectPush(ctx context.Context) error {
+// RejectPush is [Reject] for a push with the problem replica.QueueFull.
+func RejectPush(ctx context.Context, b Backend) error {
 	if clientopt.Evicts(ctx, true) {
-		return c.Reject(fault.ErrQueueFull)
+		return Reject(b, fault.ErrQueueFull)
 	}
-	return c.Reject(fault.ErrNoRoom)
-}
-
-// EvictedKey returns the JSON of the last key that pushes have evicted, or an empty string.
-func (c *Collection) EvictedKey(pushed *exchange.Reply) string {
-	if pushed.Problem != replica.None || pushed.Key == "" {
-		return ""
-	}
-	return coding.KeyAsJSON(c.Types.Current.Load().Row.Key)(pushed.Key)
+	return Reject(b, fault.ErrNoRoom)
 }
 
 // applyPushes executes Push and Schedule operations as one command. The result is never nil.
@@ -276,7 +213,7 @@ func (c *Collection) applyPushes(ctx context.Context, ops []replica.Op, identity
 		c.Local.RecordWrite(new(exchange.Reply), err)
 		return new(exchange.Reply), 0, err
 	}
-	cmd := c.Command(ops...)
+	cmd := c.Coder.Command(ops...)
 	cmd.Identity = identity
 	if !clientopt.Evicts(ctx, true) {
 		cmd.PreventEviction()
@@ -289,11 +226,50 @@ func OutcomeOf(r *exchange.Reply, version groups.Index) Outcome {
 	return Outcome{OK: r.OK, Version: version, Duplicate: r.Replayed}
 }
 
+// Pop implements Handle.
+func (c *Collection) Pop(ctx context.Context, act replica.Action) (*Row, Outcome, error) {
+	if err := c.PrepareWrite(ctx); err != nil {
+		return nil, Outcome{}, err
+	}
+	res, version, err := c.applyRemoval(ctx, replica.Op{Act: act})
+	if err != nil || !res.OK {
+		return nil, OutcomeOf(res, version), err
+	}
+	return c.Coder.ResultRow(res), OutcomeOf(res, version), nil
+}
+
+// RemoveRange implements Handle. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
+func (c *Collection) RemoveRange(ctx context.Context, from, to any, exclusive bool) (Outcome, error) {
+	if err := c.PrepareWrite(ctx); err != nil {
+		return Outcome{}, err
+	}
+	op := replica.Op{Act: replica.DeleteRange}
+	var err error
+	if from != nil {
+		if op.Key, err = c.Coder.encodePriorityBound(from); err != nil {
+			return Outcome{}, err
+		}
+		if exclusive {
+			op.Key += "\xff"
+		}
+	}
+	if to != nil {
+		if op.To, err = c.Coder.encodePriorityBound(to); err != nil {
+			return Outcome{}, err
+		}
+		if !exclusive {
+			op.To += "\x00"
+		}
+	}
+	res, version, err := c.ApplyIdentified(ctx, c.Coder.Command(op))
+	return CountOutcome(res.Count, version, res.Replayed), err
+}
+
 // settleTypes finds out whether the collection has JSON values, which a handle with Go types must know before it
 // encodes its first value. It does not wait for the group if the key or the value cannot be encoded. Both may be nil.
 func (c *Collection) settleTypes(ctx context.Context, key, value any) error {
 	t := c.Types
-	if t.JSON || t.Pinned.Load() || c.Declared.Load() || c.TxnOf(ctx) != nil {
+	if t.JSON || t.Pinned.Load() || c.Declared.Load() || c.Local.TxnOf(ctx) != nil {
 		return nil
 	}
 	_, err := t.EncodeKey(key)
@@ -319,7 +295,7 @@ func (c *Collection) PrepareRequest(ctx context.Context, r *Request) (replica.Op
 			return replica.Op{}, err
 		}
 	}
-	return c.EncodeRequest(r)
+	return c.Coder.EncodeRequest(r)
 }
 
 // WriteAll implements Handle.
@@ -335,12 +311,12 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		size += ops[i].Size()
 		if size > groups.MaxCallBytes {
-			return out, c.Reject(groups.ErrTooLarge)
+			return out, Reject(c.Backend, groups.ErrTooLarge)
 		}
 	}
-	cmd := c.Command(c.withCheckedAdds(ops)...)
+	cmd := c.Coder.Command(withCheckedAdds(c.Types, ops)...)
 	for _, cond := range conditions {
-		key, err := c.EncodeKey(cond.Key)
+		key, err := c.Coder.EncodeKey(cond.Key)
 		var value replica.Text
 		if err == nil && cond.Value != nil {
 			value, err = c.EncodeExpected(ctx, &Request{Key: cond.Key}, cond.Value)
@@ -350,7 +326,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		size += len(key) + len(value)
 		if size > groups.MaxCallBytes {
-			return out, c.Reject(groups.ErrTooLarge)
+			return out, Reject(c.Backend, groups.ErrTooLarge)
 		}
 		check := replica.Check{Key: key}
 		if cond.Value != nil {
@@ -360,7 +336,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 	}
 	res, version, err := c.applyChecked(ctx, cmd, replica.MethodAtomic, false)
 	if err == nil {
-		err = c.sumError(res.Problem)
+		err = sumError(c.Types, res.Problem)
 	}
 	if err == nil && res.Conflicted() {
 		_ = c.Types.DecodeKey(res.Key, failedKey) // the handle has encoded this key
@@ -372,8 +348,8 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 
 // withCheckedAdds makes the Add operations at the start of ops atomic, if there are any. It sorts them, so that a repetition with
 // an idempotency key is the same request.
-func (c *Collection) withCheckedAdds(ops []replica.Op) []replica.Op {
-	n, limit := 0, c.Types.GoType()
+func withCheckedAdds(t *coding.Types, ops []replica.Op) []replica.Op {
+	n, limit := 0, t.GoType()
 	for ; n < len(ops) && ops[n].Act == replica.Add; n++ {
 		ops[n].To = limit
 	}

@@ -12,29 +12,12 @@ import (
 // A JSON handle can write the fields of other versions of the type if they equal the stored ones; see coding.Types.EncodeOver. This
 // file reads the stored values for that comparison.
 
-// EncodeOver returns the encoding of a value that replaces seen, which may be nil.
-func (c *Collection) EncodeOver(value, seen any) (replica.Text, error) {
-	v, err := c.Types.EncodeOver(value, seen)
-	return replica.Text(v), c.Reject(err)
-}
-
-// encodeEntry encodes the key and the value of a request.
-func (c *Collection) encodeEntry(r *Request) (k, v string, err error) {
-	if k, v, err = c.Types.Encode(r.Key, r.Value); err == nil || r.Value == nil || r.Seen == nil {
-		return k, v, err
-	}
-	if k, err = c.Types.EncodeKey(r.Key); err == nil {
-		v, err = c.Types.EncodeOver(r.Value, r.Seen)
-	}
-	return k, v, err
-}
-
 // ReadSeen sets r.Seen if the value of the request needs it.
 func (c *Collection) ReadSeen(ctx context.Context, r *Request) (err error) {
 	if r.Seen != nil || r.Value == nil || !r.Act.ReplacesValue() || !c.Types.HasForeignFields(r.Value) {
 		return nil
 	}
-	key, err := c.EncodeKey(r.Key)
+	key, err := c.Coder.EncodeKey(r.Key)
 	if err != nil {
 		return err
 	}
@@ -51,13 +34,13 @@ func (c *Collection) ReadSeen(ctx context.Context, r *Request) (err error) {
 		row = x.Result()
 	}
 	r.Seen, r.isNew = c.Types.Seen(r.Value, row.Type, row.Value.Data), err == nil && row.Type == ""
-	return c.Reject(err)
+	return Reject(c.Backend, err)
 }
 
 // EncodeExpected encodes the value that the row of a conditional write must have. If a foreign field of old differs from the stored one,
 // it returns an encoding that no row has, and sets r.Seen so that the write can be sent and fails as a conflict.
 func (c *Collection) EncodeExpected(ctx context.Context, r *Request, old any) (replica.Text, error) {
-	expected, err := c.EncodeOver(old, old)
+	expected, err := c.Coder.EncodeOver(old, old)
 	if err != nil || !c.Types.HasForeignFields(old) {
 		return expected, err
 	}
@@ -84,13 +67,13 @@ func (c *Collection) writeForeign(ctx context.Context, r Request, cause error) (
 		return new(exchange.Reply), 0, cause
 	}
 	r.Seen = r.Value
-	op, err1 := c.EncodeRequest(&r)
+	op, err1 := c.Coder.EncodeRequest(&r)
 	id, err2 := c.WriteID(ctx)
 	if cmp.Or(err1, err2) != nil {
 		return new(exchange.Reply), 0, cause
 	}
 	// A repetition finds the entry and writes the handle's type, so the identity must always describe that form.
-	identity := id.Identity(new(c.Command(op)), 0)
+	identity := id.Identity(new(c.Coder.Command(op)), 0)
 	if creates {
 		if value, digest, ok := c.Types.EncodeWithAllFields(r.Value, new(c.Backend.Schema())); ok {
 			op.Value = value

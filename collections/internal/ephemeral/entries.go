@@ -57,7 +57,7 @@ type entries struct {
 // New returns the ephemeral entries of a writer or a client that has just been opened. ttl is the duration of renewed leases.
 func New(c *engine.Collection, ttl time.Duration) Handle {
 	e := &entries{coll: c, ttl: min(ttl, engine.MaxLease)}
-	c.Closers = append(c.Closers, e.close)
+	c.Lifetime.OnClose(e.close)
 	if s, err := keepersOf(c.Local.Node); err == nil {
 		e.keepers = s
 		c.BeforeWrite.Store(new(e.checkOverwrite))
@@ -138,7 +138,7 @@ func (e *entries) create(ctx context.Context, put replica.Op, credential *leasin
 		return nil, err
 	}
 	for {
-		cmd := c.Command(replica.PutEphemeralOp(put, credential.Proof(), owner, c.Local.Token.Load()))
+		cmd := c.Coder.Command(replica.PutEphemeralOp(put, credential.Proof(), owner, c.Local.Token.Load()))
 		cmd.Identity = identity
 		sending()
 		res, _, err := c.Apply(ctx, cmd)
@@ -147,7 +147,7 @@ func (e *entries) create(ctx context.Context, put replica.Op, credential *leasin
 			c.Local.ObserveToken(res.Token)
 			return res, err
 		}
-		if err := c.Backend.AwaitTurn(ctx, new(c.Command(replica.Op{Act: replica.PutEphemeral, Key: put.Key}))); err != nil {
+		if err := c.Backend.AwaitTurn(ctx, new(c.Coder.Command(replica.Op{Act: replica.PutEphemeral, Key: put.Key}))); err != nil {
 			return nil, fault.NotApplied(fmt.Errorf("the key is reserved until the lease of its previous owner ends: %w", err))
 		}
 	}
@@ -165,7 +165,7 @@ func (e *entries) UpdateEphemeral(ctx context.Context, held leasing.Lease, value
 	if err != nil {
 		return err
 	}
-	return e.applyToLease(ctx, e.coll.Command(op), nil)
+	return e.applyToLease(ctx, e.coll.Coder.Command(op), nil)
 }
 
 func (e *entries) UpdateLeased(ctx context.Context, token string, value any) error {
@@ -181,7 +181,7 @@ func (e *entries) UpdateLeased(ctx context.Context, token string, value any) err
 	if err != nil {
 		return err
 	}
-	return e.applyToLease(ctx, e.coll.Command(op), identity)
+	return e.applyToLease(ctx, e.coll.Coder.Command(op), identity)
 }
 
 func (e *entries) encodeUpdate(ctx context.Context, credential *leasing.Credential, value any) (replica.Op, error) {
@@ -243,8 +243,8 @@ func (e *entries) startRelease(credential *leasing.Credential) *engine.Future {
 	unnumbered := *credential
 	unnumbered.Number = 0 // a merge reproposes the entry with another token, and the random secret suffices
 	call := e.begin(func() {})
-	started := e.coll.Background(func() {
-		ctx, cancel := e.coll.WithProgressTimeout(e.coll.Lifetime, max(e.ttl, engine.SettleTimeout))
+	started := e.coll.Lifetime.TryGo(func() {
+		ctx, cancel := e.coll.WithProgressTimeout(e.coll.Lifetime.Context, max(e.ttl, engine.SettleTimeout))
 		defer cancel()
 		e.finish(call, e.extend(ctx, &unnumbered, 0, nil))
 	})
@@ -281,7 +281,7 @@ func (e *entries) close() {
 	if e.unregister != nil {
 		e.unregister()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), e.coll.Timeout(engine.ShutdownTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), engine.Timeout(e.coll.Backend, engine.ShutdownTimeout))
 	defer cancel()
 	e.shutdown(ctx)
 }

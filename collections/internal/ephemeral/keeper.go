@@ -202,7 +202,7 @@ func (k *keeper) watchRevocations(ctx context.Context) {
 func (k *keeper) awaitRevocation(ctx context.Context, c *engine.Collection) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.Lifetime, cancel)()
+	defer context.AfterFunc(c.Lifetime.Context, cancel)()
 	cmd := k.command(nil, k.ttl)
 	cmd.Identity = nil // the member would poll for a recorded result
 	return c.Backend.AwaitTurn(ctx, &cmd)

@@ -46,7 +46,7 @@ func (e *entries) checkOverwrite(ops []replica.Op) (applied func()) {
 		}
 		if l, ok := owned.leases.Load(entryID{e.coll.Local.Access.Group, string(op.Key)}); ok {
 			return func() {
-				e.coll.NewLogger().Warn("a write has made an ephemeral entry of this node permanent; use UpdateEphemeral to keep the lease",
+				e.coll.Local.NewLogger().Warn("a write has made an ephemeral entry of this node permanent; use UpdateEphemeral to keep the lease",
 					"key", reflect.ValueOf(l.(*lease).key).Elem().Interface())
 			}
 		}

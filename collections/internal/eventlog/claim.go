@@ -180,7 +180,7 @@ func (w *workers) claimsOf(res *exchange.Reply) (claims replica.Claims, err erro
 
 func (w *workers) WarnUndecodable(err error) {
 	if p, ok := errors.AsType[*panics.Panic](err); ok {
-		w.log.coll.ReportDecoderPanic(p)
+		w.log.coll.Coder.ReportDecoderPanic(p)
 		return
 	}
 	w.warned.Do(func() {
@@ -252,7 +252,7 @@ func (w *itemClaims) Await(ctx context.Context, waiting int) (ready int, err err
 }
 
 // Distance implements claiming.ConcurrentSource.
-func (w *itemClaims) Distance() time.Duration { return w.log.coll.Distance() }
+func (w *itemClaims) Distance() time.Duration { return engine.Distance(w.log.coll.Backend) }
 
 // Backlog implements claiming.ConcurrentSource. A claim reports only whether there are further items.
 func (w *itemClaims) Backlog() int {
@@ -368,7 +368,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	var version groups.Index
 	sentAt, _ := cl.Clock.Read()
 	if err := l.persist(ctx, func() (err error) {
-		res, version, err = l.coll.Apply(l.coll.Lifetime, cmd) // shutdown waits for the result and releases the jobs
+		res, version, err = l.coll.Apply(l.coll.Lifetime.Context, cmd) // shutdown waits for the result and releases the jobs
 		return err
 	}); err != nil {
 		return batch, false, err

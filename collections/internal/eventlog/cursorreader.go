@@ -261,7 +261,7 @@ func (r *cursorReader) commit(ctx context.Context, offset uint64) error {
 
 // release ends the lease, even if ctx is done. If that fails, the lease expires.
 func (r *cursorReader) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cursor.log.coll.Timeout(engine.ShutdownTimeout))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.Timeout(r.cursor.log.coll.Backend, engine.ShutdownTimeout))
 	defer cancel()
 	_ = r.cursor.send(ctx, replica.ReleaseCursorOp(r.ref))
 }

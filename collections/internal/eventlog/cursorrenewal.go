@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -76,7 +77,7 @@ func (c *cursorRenewals) add(r *cursorReader) (remove func()) {
 // flight. The reader's deadline shows whether that has succeeded.
 func (c *cursorRenewals) renew(ctx context.Context, due *cursorReader) {
 	l := due.cursor.log
-	ctx, cancel := context.WithTimeout(ctx, l.coll.Timeout(l.lease/3)) // leaves time for a separate renewal if the quorum is near
+	ctx, cancel := context.WithTimeout(ctx, engine.Timeout(l.coll.Backend, l.lease/3)) // leaves time for a separate renewal if the quorum is near
 	defer cancel()
 	c.mu.Lock()
 	readers := c.logs[due.logID()]

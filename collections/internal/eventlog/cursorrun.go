@@ -203,7 +203,7 @@ func (s *stage) commit(ctx context.Context, r *cursorReader, offset uint64) erro
 	if err == nil || ctx.Err() == nil || context.Cause(ctx) == errCursorLost {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.log.coll.Timeout(engine.ShutdownTimeout))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.Timeout(s.log.coll.Backend, engine.ShutdownTimeout))
 	defer cancel()
 	return r.commit(ctx, offset)
 }

@@ -97,7 +97,7 @@ func New(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed Trimmed
 func NewOnMember(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed TrimmedFunc) *Log {
 	l := New(claimer, role, o, trimmed)
 	if c := l.coll; !l.retentionStored.Load() {
-		c.Background(func() { c.Retry(c.Lifetime, l.storeRetention) })
+		c.Lifetime.TryGo(func() { engine.Retry(c.Lifetime.Context, c.Backend, l.storeRetention) })
 	}
 	return l
 }
@@ -109,7 +109,7 @@ func (l *Log) Name() string { return l.coll.Name }
 func (l *Log) Close() error {
 	l.closeOnce.Do(func() {
 		l.unregister()
-		ctx, cancel := context.WithTimeout(context.Background(), l.coll.Timeout(engine.ShutdownTimeout))
+		ctx, cancel := context.WithTimeout(context.Background(), engine.Timeout(l.coll.Backend, engine.ShutdownTimeout))
 		defer cancel()
 		l.releaseReaders(ctx)
 	})
@@ -164,9 +164,9 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 	if err != nil {
 		return Span{}, false, err
 	}
-	cmd := l.coll.Command(op(items, ""))
+	cmd := l.coll.Coder.Command(op(items, ""))
 	cmd.Identity = id.Identity(&cmd, 0) // a repetition has another trace context
-	cmd.Do[0] = op(items, l.coll.EncodeTrace(ctx))
+	cmd.Do[0] = op(items, l.coll.Spans().EncodeTrace(ctx))
 	res, _, err := l.coll.Apply(ctx, cmd)
 	switch {
 	case err != nil || res.Problem == replica.Duplicate:
@@ -235,7 +235,7 @@ func errConsumerDeleted(what, name string) error {
 // deleteAgain removes a consumer that this handle has created just after its deletion, because the operations that open a
 // consumer have no condition. It returns errConsumerDeleted.
 func (l *Log) deleteAgain(ctx context.Context, act replica.Action, what, name string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.coll.Timeout(engine.ShutdownTimeout))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.Timeout(l.coll.Backend, engine.ShutdownTimeout))
 	defer cancel()
 	if _, err := l.execute(ctx, replica.Op{Act: act, Key: replica.Text(name)}); err != nil {
 		return fmt.Errorf("%w, and may exist again: %s", errConsumerDeleted(what, name), err)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
@@ -60,7 +61,7 @@ func (p *prefetcher) add(ctx context.Context, x *logread.Batch) error {
 	}
 	for p.size.Load() >= logread.MaxBatch && ctx.Err() == nil {
 		chans.Wait(ctx, p.shrunk)
-		backoff.Sleep(ctx, p.log.coll.Distance()/refillDivisor)
+		backoff.Sleep(ctx, engine.Distance(p.log.coll.Backend)/refillDivisor)
 	}
 	return context.Cause(ctx)
 }

@@ -163,7 +163,7 @@ type aheadReader interface {
 // readsRemotely reports whether the handle is a client of a distant log, so that a read may take a long round trip.
 func (l *Log) readsRemotely() bool {
 	_, isClient := l.coll.Backend.(aheadReader)
-	return isClient && l.coll.Distance() > 0
+	return isClient && engine.Distance(l.coll.Backend) > 0
 }
 
 // scanAhead is like scanBatch for the batches that a distant member sends without further requests. There may be none.

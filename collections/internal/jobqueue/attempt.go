@@ -267,7 +267,7 @@ func (j *ClaimedJob) startSpan(ctx context.Context) (context.Context, func(error
 	if c.Tracer == nil || trace.SpanContextFromContext(ctx).IsValid() && !c.Tracer.Traces(ctx) {
 		return ctx, func(error) {}
 	}
-	attributes := append(c.Attributes("process"), jobAttempt.Int(j.claim.Attempt))
+	attributes := append(c.Spans().Attributes("process"), jobAttempt.Int(j.claim.Attempt))
 	ctx, span := c.Tracer.Start(ctx, "process "+c.Name, trace.SpanKindConsumer, trace.WithAttributes(attributes...))
 	return ctx, func(err error) {
 		if _, snoozed := errors.AsType[snoozeError](err); err != nil && !snoozed {

@@ -53,12 +53,12 @@ func newClaimer(c *engine.Collection, o *engine.Config) *Claimer {
 	cl := &Claimer{
 		jobWriter: jobWriter{c}, worker: c.Local.NodeName(), Clock: monotime.New(0),
 		handlers: make(map[*ClaimedJob]func()),
-		Logger:   c.NewLogger(),
+		Logger:   c.Local.NewLogger(),
 	}
-	cl.ClaimCtx, cl.stop = context.WithCancel(c.Lifetime)
+	cl.ClaimCtx, cl.stop = context.WithCancel(c.Lifetime.Context)
 	cl.calls = claiming.NewQueue(cl.ClaimCtx, cl.Start, func() claiming.Source[ClaimResponse] { return cl.source })
 	cl.unregister = c.OnShutdown(cl.shutdown)
-	c.Closers = append(c.Closers, cl.close)
+	c.Lifetime.OnClose(cl.close)
 	return cl
 }
 
@@ -134,7 +134,7 @@ func (c *Claimer) expectJobs(n int) {
 // claimBatch tries to claim a job for each call. It returns the calls that have received neither a job nor an error.
 func (c *Claimer) claimBatch(calls []*claiming.Call[ClaimResponse]) (remaining []*claiming.Call[ClaimResponse]) {
 	responses, err := c.source.execute(len(calls), func(i int) replica.Command {
-		return c.Collection.Command(replica.ClaimOp(c.worker, calls[i].Lease, 0))
+		return c.Collection.Coder.Command(replica.ClaimOp(c.worker, calls[i].Lease, 0))
 	})
 	switch {
 	case err == nil:
@@ -179,7 +179,7 @@ func (c *Claimer) skipUnreadable() {
 	}
 	n, own := int(min(blocking.Value, math.MaxInt32)), c.Collection.Types.Current.Load().Row.Value
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
-	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, c.Collection.Timeout(engine.SettleTimeout), 0))
+	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, engine.Timeout(c.Collection.Backend, engine.SettleTimeout), 0))
 	responses, _ := c.source.execute(min(n, claiming.MaxBatch), func(int) replica.Command { return claim })
 	for _, a := range responses {
 		if !a.OK {
@@ -204,7 +204,7 @@ func (c *Claimer) ReleaseUntried(ref replica.JobRef, delay time.Duration) {
 		return
 	}
 	c.wg.Go(func() {
-		c.Collection.Retry(c.ClaimCtx, func(ctx context.Context) error {
+		engine.Retry(c.ClaimCtx, c.Collection.Backend, func(ctx context.Context) error {
 			if err := c.send(ctx, op); !errors.Is(err, fault.ErrLost) {
 				return err
 			}
@@ -253,7 +253,7 @@ func (c *Claimer) sendBy(ctx context.Context, deadline time.Time, ops []replica.
 // send executes a command whose first operation refers to a job of this handle. It fails with ErrLost if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *Claimer) send(ctx context.Context, ops ...replica.Op) error {
-	res, _, err := c.apply(ctx, c.Collection.Command(ops...))
+	res, _, err := c.apply(ctx, c.Collection.Coder.Command(ops...))
 	if err != nil {
 		return err
 	}
@@ -294,7 +294,7 @@ func (c *Claimer) shutdown(ctx context.Context) {
 		}
 		c.mu.Unlock()
 		idle := make(chan struct{})
-		if !c.Collection.Background(func() {
+		if !c.Collection.Lifetime.TryGo(func() {
 			defer close(idle)
 			c.wg.Wait()
 		}) {
@@ -308,7 +308,7 @@ func (c *Claimer) shutdown(ctx context.Context) {
 		if len(ops) == 0 {
 			return
 		}
-		if _, _, err := c.Collection.Apply(ctx, c.Collection.Command(ops...)); err != nil {
+		if _, _, err := c.Collection.Apply(ctx, c.Collection.Coder.Command(ops...)); err != nil {
 			c.Logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})
@@ -317,9 +317,9 @@ func (c *Claimer) shutdown(ctx context.Context) {
 // close shuts down the claimer and waits for its goroutines.
 func (c *Claimer) close() {
 	c.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), c.Collection.Timeout(engine.SettleTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), engine.Timeout(c.Collection.Backend, engine.SettleTimeout))
 	defer cancel()
 	c.shutdown(ctx)
-	c.Collection.Cancel()
+	c.Collection.Lifetime.Cancel()
 	c.wg.Wait()
 }

@@ -107,7 +107,7 @@ func (c *clientClaims) SendBatch(ctx context.Context, done []clientopt.Completio
 			continue
 		}
 		if op, ok := complete(replica.JobRef{Key: credential.Key, Token: credential.Number}, completion); ok {
-			x.Commands, sent = append(x.Commands, c.client.Command(op)), append(sent, i)
+			x.Commands, sent = append(x.Commands, c.client.Coder.Command(op)), append(sent, i)
 		}
 	}
 	// The claims come last. Otherwise they would take over the finished jobs whose leases have expired.

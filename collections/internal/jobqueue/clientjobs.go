@@ -62,7 +62,7 @@ func (c *clientClaims) Claim(_ context.Context, calls []*claiming.Call[ClaimResp
 }
 
 // Distance implements claiming.ConcurrentSource.
-func (c *clientClaims) Distance() time.Duration { return c.client.Distance() }
+func (c *clientClaims) Distance() time.Duration { return engine.Distance(c.client.Backend) }
 
 // Backlog implements claiming.ConcurrentSource.
 func (c *clientClaims) Backlog() int { return int(c.readyJobs.Load()) }
@@ -73,7 +73,7 @@ func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 	cl, ready := c.client, 0
 	defer func() { c.readyJobs.Store(int32(ready)) }()
 	for {
-		if err := cl.EnsureDeclared(cl.Lifetime); err != nil {
+		if err := cl.EnsureDeclared(cl.Lifetime.Context); err != nil {
 			return nil, err
 		}
 		x := &exchange.Write{Commands: make([]replica.Command, n)}
@@ -81,11 +81,11 @@ func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 			x.Commands[i] = command(i)
 		}
 		sentAt, _ := c.Clock.Read()
-		if err := cl.Submit(cl.Lifetime, x); err != nil {
+		if err := cl.Submit(cl.Lifetime.Context, x); err != nil {
 			return nil, err
 		}
 		if x.Results[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			if err := cl.Declare(cl.Lifetime); err != nil {
+			if err := cl.Declare(cl.Lifetime.Context); err != nil {
 				return nil, err
 			}
 			continue

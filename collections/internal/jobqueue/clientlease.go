@@ -71,7 +71,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 		case !r.OK:
 			continue
 		case r.Replayed: // the caller measures the lease from this call
-			res, _, err := c.client.Apply(ctx, c.client.Command(replica.ExtendOp(claim, lease)))
+			res, _, err := c.client.Apply(ctx, c.client.Coder.Command(replica.ExtendOp(claim, lease)))
 			if err == nil && !res.OK {
 				err = fault.NotApplied(fault.ErrLost)
 			}
@@ -121,7 +121,7 @@ func (c *clientClaims) claimFor(ctx context.Context, lease time.Duration, identi
 
 // claimCommand returns the command that claims a job. identity may be nil.
 func (c *clientClaims) claimCommand(ctx context.Context, lease time.Duration, identity *replica.Identity) replica.Command {
-	cmd := c.client.Command(replica.ClaimOp(clientopt.Worker(ctx, c.worker), lease, 0))
+	cmd := c.client.Coder.Command(replica.ClaimOp(clientopt.Worker(ctx, c.worker), lease, 0))
 	cmd.Identity = identity
 	return cmd
 }
@@ -133,7 +133,7 @@ const claimGrace = 100 * time.Millisecond
 func (c *clientClaims) deliver(r *exchange.WriteResult, accept AcceptFunc) bool {
 	claim := replica.JobRef{Key: r.Key, Token: r.Token}
 	lease := LeasedJob{leasing.ForClaim(c.Collection.Local.Access.Group, claim).Token(), r.Count, r.Origin, r.LastError, r.KeepsResult()}
-	if accept(c.Collection.ResultRow(&r.Reply), lease) {
+	if accept(c.Collection.Coder.ResultRow(&r.Reply), lease) {
 		return true
 	}
 	c.warnUnreadable()

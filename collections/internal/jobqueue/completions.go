@@ -77,13 +77,13 @@ func (c *memberClaims) takeCompletions() []completion {
 // If the group rejects the call, it sends the completions and the claims separately.
 func (c *memberClaims) executeAfter(batch []completion, claims []replica.Command) ([]*exchange.Reply, error) {
 	if len(batch) == 0 {
-		return c.Collection.Backend.ExecuteMany(c.Collection.Lifetime, claims...)
+		return c.Collection.Backend.ExecuteMany(c.Collection.Lifetime.Context, claims...)
 	}
-	ctx, cancel := c.Collection.WithProgressTimeout(c.Collection.Lifetime, time.Until(batch[0].deadline))
+	ctx, cancel := c.Collection.WithProgressTimeout(c.Collection.Lifetime.Context, time.Until(batch[0].deadline))
 	defer cancel()
 	cmds := make([]replica.Command, len(batch), len(batch)+len(claims))
 	for i := range batch {
-		cmds[i] = c.Collection.Command(batch[i].ops...)
+		cmds[i] = c.Collection.Coder.Command(batch[i].ops...)
 	}
 	results, err := c.Collection.Backend.ExecuteMany(ctx, append(cmds, claims...)...)
 	rejected := errors.Is(err, groups.ErrNotApplied)

@@ -86,8 +86,8 @@ func (j *ClaimedJob) Collection() *engine.Collection { return j.claimer.Collecti
 
 // Take implements Queue.
 func (c *Claimer) Take(ctx context.Context, lease time.Duration) (Job, error) {
-	if c.Collection.TxnOf(ctx) != nil {
-		return nil, c.Collection.Reject(errClaimInTxn)
+	if c.Collection.Local.TxnOf(ctx) != nil {
+		return nil, engine.Reject(c.Collection.Backend, errClaimInTxn)
 	}
 	if err := engine.CheckLease(lease); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (c *Claimer) Take(ctx context.Context, lease time.Duration) (Job, error) {
 		if err != nil {
 			return nil, TakeError(ctx, err)
 		}
-		claim := Claim{Row: c.Collection.ResultRow(&res.Reply), Attempt: res.Count, Token: res.Token, Origin: res.Origin, LastError: res.LastError}
+		claim := Claim{Row: c.Collection.Coder.ResultRow(&res.Reply), Attempt: res.Count, Token: res.Token, Origin: res.Origin, LastError: res.LastError}
 		j := c.NewJob(claim, lease, leasing.Deadline(res.sentAt, lease))
 		j.keepsResult = res.KeepsResult()
 		if j.EnsureLease(ctx) == nil {
@@ -214,7 +214,7 @@ func (j *ClaimedJob) settle(ctx context.Context, ops ...replica.Op) error {
 	if err := j.attempt.Steps.Err(); err != nil && ops[0].Act == replica.Complete {
 		return err
 	}
-	if t := c.Collection.TxnOf(ctx); t != nil {
+	if t := c.Collection.Local.TxnOf(ctx); t != nil {
 		return c.settleInTxn(t, j, ops)
 	}
 	j.mu.Lock()
@@ -242,7 +242,7 @@ func (j *ClaimedJob) settle(ctx context.Context, ops ...replica.Op) error {
 
 // settleInTxn settles a job as part of a transaction.
 func (c *Claimer) settleInTxn(t engine.Transaction, j *ClaimedJob, ops []replica.Op) error {
-	cmd := c.Collection.Command(ops...)
+	cmd := c.Collection.Coder.Command(ops...)
 	res, err := t.StageVisible(&cmd, c.Collection.Backend.Now())
 	if cause := claimError(&res, ops); err == nil && cause != nil {
 		t.Abort(cause)
@@ -282,7 +282,7 @@ func (j *ClaimedJob) Detach(ctx context.Context, lease time.Duration) (string, e
 	if err := engine.CheckLease(lease); err != nil {
 		return "", err
 	}
-	if c := j.claimer.Collection; c.TxnOf(ctx) != nil {
+	if c := j.claimer.Collection; c.Local.TxnOf(ctx) != nil {
 		return "", fault.NotApplied(errors.New("a job cannot be detached within a transaction"))
 	}
 	if err := engine.Acquire(ctx, j.extendSem); err != nil { // a renewal in flight must not be applied after the Detach
@@ -309,7 +309,7 @@ func (w jobWriter) ApplyToLease(ctx context.Context, token string, op func(repli
 	}
 	claim := replica.JobRef{Key: credential.Key, Token: credential.Number}
 	ops := append([]replica.Op{op(claim)}, then...)
-	cmd := w.Collection.Command(ops...)
+	cmd := w.Collection.Coder.Command(ops...)
 	if cmd.Identity, err = w.Collection.TokenIdentity(ctx, token, ops...); err != nil {
 		return err
 	}
@@ -323,7 +323,7 @@ func (w jobWriter) ApplyToLease(ctx context.Context, token string, op func(repli
 	if err != nil || a.Problem == replica.Duplicate {
 		return err
 	}
-	return w.Collection.Reject(claimError(a, ops))
+	return engine.Reject(w.Collection.Backend, claimError(a, ops))
 }
 
 // verifyJobLease checks that a credential belongs to a claim of this queue. Otherwise it fails with ErrLost.

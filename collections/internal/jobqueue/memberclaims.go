@@ -113,7 +113,7 @@ func (c *memberClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 	}
 	cmds := make([]replica.Command, n)
 	for {
-		if err := c.Collection.EnsureDeclared(c.Collection.Lifetime); err != nil {
+		if err := c.Collection.EnsureDeclared(c.Collection.Lifetime.Context); err != nil {
 			return nil, err
 		}
 		for i := range cmds {
@@ -149,7 +149,7 @@ func (c *memberClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 // until the group is reachable.
 func (c *memberClaims) releaseOrphans(since replica.LogPosition) {
 	// The group applies a node's commands in order, so the claims are applied before this command or never.
-	if !c.Collection.Retry(c.Collection.Lifetime, func(ctx context.Context) error {
+	if !engine.Retry(c.Collection.Lifetime.Context, c.Collection.Backend, func(ctx context.Context) error {
 		_, err := c.Collection.Backend.ExecuteMany(ctx, replica.Command{})
 		return err
 	}) {

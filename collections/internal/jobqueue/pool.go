@@ -45,8 +45,8 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 	if err != nil {
 		return err
 	}
-	if c.Collection.TxnOf(ctx) != nil {
-		return c.Collection.Reject(errWorkersInTxn)
+	if c.Collection.Local.TxnOf(ctx) != nil {
+		return engine.Reject(c.Collection.Backend, errWorkersInTxn)
 	}
 
 	claimCtx, stopClaiming := context.WithCancel(ctx)
@@ -164,8 +164,8 @@ func (c *Claimer) RunPeriodic(ctx context.Context, p schedule.Periodic, build fu
 	if err != nil {
 		return err
 	}
-	if c.Collection.TxnOf(ctx) != nil {
-		return c.Collection.Reject(errWorkersInTxn)
+	if c.Collection.Local.TxnOf(ctx) != nil {
+		return engine.Reject(c.Collection.Backend, errWorkersInTxn)
 	}
 	s := &scheduler{Periodic: p, claimer: c, build: build}
 	for err == nil && ctx.Err() == nil {
@@ -203,12 +203,12 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		if schedule.LooksLikeTick(now) { // MovedTick would take the time of the registration for a tick
 			return time.Millisecond, nil
 		}
-		_, _, err := c.Apply(ctx, c.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
+		_, _, err := c.Apply(ctx, c.Coder.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
 	if tick, moved := schedule.MovedTick(s.Schedule, last, s.start); moved {
 		// The tick is recorded without a job, because a later start would otherwise take it for a missed tick.
-		res, _, err := c.Apply(ctx, c.Command(replica.TickOp(s.Name, tick.UnixNano())))
+		res, _, err := c.Apply(ctx, c.Coder.Command(replica.TickOp(s.Name, tick.UnixNano())))
 		if err == nil && res.Problem == replica.None {
 			s.claimer.Logger.Info("the schedule of a periodic job has changed; skipped its tick in the past", "schedule", s.Name, "tick", tick)
 		}
@@ -235,7 +235,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		res, err := s.claimer.applyTick(ctx, c.Command(ops...))
+		res, err := s.claimer.applyTick(ctx, c.Coder.Command(ops...))
 		if res.Problem == replica.QueueFull {
 			err = fault.ErrNoRoom
 		}

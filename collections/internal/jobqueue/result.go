@@ -80,7 +80,7 @@ func isResultRejected(err error, complete replica.Op, next []replica.Op) bool {
 // rejectResult calls fail, which makes a dead letter of a job whose result cannot be stored, and returns the error for the worker.
 // A transaction is aborted instead, because it must not commit without the completion.
 func (w jobWriter) rejectResult(ctx context.Context, cause error, fail func() error) error {
-	if t := w.Collection.TxnOf(ctx); t != nil {
+	if t := w.Collection.Local.TxnOf(ctx); t != nil {
 		t.Abort(cause)
 		return cause
 	}
@@ -130,7 +130,7 @@ func (w jobWriter) CompleteLease(ctx context.Context, token string, result json.
 func (w jobWriter) completeWithoutResult(ctx context.Context, token string, cause error, next []Request) error {
 	x := new(exchange.ReadPolicy)
 	if err := w.Collection.Backend.Perform(ctx, x, exchange.CallRead); err != nil {
-		return w.Collection.Reject(err)
+		return engine.Reject(w.Collection.Backend, err)
 	}
 	if x.Policy.Results.TTL == 0 { // the queue ignores results
 		return w.CompleteLease(ctx, token, nil, next)
@@ -186,5 +186,5 @@ func (c *Claimer) readJobStatus(ctx context.Context, key any, wait bool) (exchan
 
 // JobStatus implements Queue.
 func (t txnJobs) JobStatus(context.Context, any, bool) (exchange.JobStatus, error) {
-	return exchange.JobStatus{State: exchange.JobUnknown}, t.Collection.Reject(errors.New("the status of a job cannot be read within a transaction"))
+	return exchange.JobStatus{State: exchange.JobUnknown}, engine.Reject(t.Collection.Backend, errors.New("the status of a job cannot be read within a transaction"))
 }

@@ -91,7 +91,7 @@ func (w jobWriter) findUnfinished(ctx context.Context, keys []replica.Text) (map
 	unfinished := make(map[replica.Text]bool)
 	for i, x := range rows {
 		if x.Found && x.Row.Job.State == replica.JobFailed {
-			return nil, deadLetterError{fault.NotApplied(fault.DeadLetter(c.KeyText(x.Key))), x}
+			return nil, deadLetterError{fault.NotApplied(fault.DeadLetter(c.Coder.KeyText(x.Key))), x}
 		}
 		unfinished[keys[i]] = x.Found
 	}

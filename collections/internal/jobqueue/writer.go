@@ -39,7 +39,7 @@ func (t txnJobs) Enqueue(ctx context.Context, jobs []Request) (engine.Outcome, e
 }
 
 func (t txnJobs) Take(context.Context, time.Duration) (Job, error) {
-	return nil, t.Collection.Reject(errClaimInTxn)
+	return nil, engine.Reject(t.Collection.Backend, errClaimInTxn)
 }
 
 func (t txnJobs) RunPool(ctx context.Context, pool Pool, _ TakeFunc) error {
@@ -58,7 +58,7 @@ func (t txnJobs) RunPeriodic(ctx context.Context, p schedule.Periodic, _ func(ti
 
 // rejectRun aborts the transaction. Like every pool and schedule, it returns nil if ctx is done.
 func (t txnJobs) rejectRun(ctx context.Context) error {
-	err := t.Collection.Reject(errWorkersInTxn)
+	err := engine.Reject(t.Collection.Backend, errWorkersInTxn)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (j *ClaimedJob) DoneAndEnqueue(ctx context.Context, next []Request) error {
 	if err != nil {
 		return err
 	}
-	return j.complete(j.claimer.Collection.ForwardJobTrace(ctx, j.claim.Origin.Trace), ops...)
+	return j.complete(j.claimer.Collection.Spans().ForwardJobTrace(ctx, j.claim.Origin.Trace), ops...)
 }
 
 // Enqueue implements Queue.
@@ -138,11 +138,11 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	cmd := w.Collection.Command(ops...)
+	cmd := w.Collection.Coder.Command(ops...)
 	cmd.Identity = id.Identity(&cmd, 0)
 	res, version, err := w.apply(ctx, cmd)
 	if err == nil && res.Problem == replica.QueueFull {
-		return engine.Outcome{}, w.Collection.Reject(fault.ErrNoRoom)
+		return engine.Outcome{}, engine.Reject(w.Collection.Backend, fault.ErrNoRoom)
 	}
 	return engine.CountOutcome(res.Count, version, res.Replayed), err
 }
@@ -150,7 +150,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 // appendEnqueues encodes jobs and appends their operations.
 func (w jobWriter) appendEnqueues(ops []replica.Op, jobs []Request) ([]replica.Op, error) {
 	for i := range jobs {
-		op, err := w.Collection.EncodeRequest(&jobs[i].Request)
+		op, err := w.Collection.Coder.EncodeRequest(&jobs[i].Request)
 		if err != nil {
 			return nil, fmt.Errorf("job %d: %w", i, err)
 		}
@@ -178,7 +178,7 @@ func (w jobWriter) Purge(ctx context.Context, state replica.JobState) (engine.Ou
 	case exchange.JobCompleted:
 		return w.Administer(ctx, replica.Op{Act: replica.PurgeCompleted})
 	default:
-		return engine.Outcome{}, w.Collection.Reject(fmt.Errorf("%s jobs cannot be purged", exchange.JobStateName(state)))
+		return engine.Outcome{}, engine.Reject(w.Collection.Backend, fmt.Errorf("%s jobs cannot be purged", exchange.JobStateName(state)))
 	}
 }
 
@@ -240,7 +240,7 @@ func JobPolicyOf(p replica.Policy) collectionadmin.JobPolicy {
 func (w jobWriter) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) (groups.Index, error) {
 	resolved, err := ResolvePolicy(p)
 	if err != nil {
-		return 0, w.Collection.Reject(err)
+		return 0, engine.Reject(w.Collection.Backend, err)
 	}
 	_, version, err := w.Collection.ApplyIdentified(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
 	return version, err
@@ -254,17 +254,17 @@ func (w jobWriter) SetSchedule(ctx context.Context, spec schedule.Spec, template
 	c := w.Collection
 	spec, err := spec.Resolve()
 	if err != nil {
-		return c.Reject(err)
+		return engine.Reject(c.Backend, err)
 	}
 	if err := c.EnsureDeclared(ctx); err != nil {
 		return err
 	}
-	push, err := c.EncodeRequest(&template.Request)
+	push, err := c.Coder.EncodeRequest(&template.Request)
 	if err != nil {
 		return err
 	}
 	if push.Size() > maxTemplateSize {
-		return c.Reject(fmt.Errorf("the template has %d bytes, and the limit is %d: %w", push.Size(), maxTemplateSize, groups.ErrTooLarge))
+		return engine.Reject(c.Backend, fmt.Errorf("the template has %d bytes, and the limit is %d: %w", push.Size(), maxTemplateSize, groups.ErrTooLarge))
 	}
 	d := replica.ScheduleDefinition{
 		Timing: spec.Timing(), CatchUp: spec.CatchUp, Key: string(push.Key), Priority: string(push.To), Value: string(push.Value),
@@ -277,11 +277,11 @@ func (w jobWriter) SetSchedule(ctx context.Context, spec schedule.Spec, template
 		err = fmt.Errorf("%w: the queue's keys are not strings and cannot include the tick, so the template must be unique", codec.ErrValue)
 	}
 	if err != nil {
-		return c.Reject(err)
+		return engine.Reject(c.Backend, err)
 	}
-	res, _, err := c.ApplyIdentified(ctx, c.Command(replica.SetScheduleOp(spec.Name, d)))
+	res, _, err := c.ApplyIdentified(ctx, c.Coder.Command(replica.SetScheduleOp(spec.Name, d)))
 	if err == nil && res.Problem == replica.QueueFull {
-		return c.Reject(fmt.Errorf("%w: a queue stores up to 1,000 schedules with 4 MiB in total", fault.ErrQuotaExceeded))
+		return engine.Reject(c.Backend, fmt.Errorf("%w: a queue stores up to 1,000 schedules with 4 MiB in total", fault.ErrQuotaExceeded))
 	}
 	return err
 }

@@ -62,6 +62,8 @@ type Handle interface {
 
 func (l *lock) RaiseToken(seen uint64) { l.Local.ObserveToken(seen) }
 
+func (l *lock) EncodeKey(key any) (replica.Text, error) { return l.Coder.EncodeKey(key) }
+
 // New returns the lock of a replica handle or a client.
 func New(c *engine.Collection, ttl time.Duration, holding RowFunc) Handle {
 	l := &lock{
@@ -86,7 +88,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		return wait && fault.IsTransient(err) && l.Backend.Sleep(ctx, engine.OfflineRetryDelay)
 	}
 
-	// Once the types are declared, the group's time is known, which NewTurn needs.
+	// Once the types are declared, the group's time is known, which a turn needs.
 	for err := l.EnsureDeclared(ctx); err != nil; err = l.EnsureDeclared(ctx) {
 		if !shouldRetry(err) {
 			return nil, withContextCause(ctx, err)
@@ -108,7 +110,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 			return nil, l.waitError(context.Cause(ctx))
 		}
 	}
-	call := engine.QueuedTurn{Turn: l.NewTurn(), Key: key}
+	call := engine.QueuedTurn{Turn: l.Turns.New(l.Backend.Now()), Key: key}
 	l.trackCall(call, 1)
 	defer l.trackCall(call, -1)
 
@@ -118,7 +120,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		ttl = max(ttl, leasing.Initial(l.ttl, l.Backend.Delay()))
 		grant := replica.GrantOp(holder, ttl, l.Local.Token.Load(), wait)
 		grant.Key = key
-		cmd := l.Command(grant)
+		cmd := l.Coder.Command(grant)
 		cmd.Turn = call.Turn
 		sentAt, _ := l.clock.Read()
 		switch res, err := w.attempt(ctx, &cmd); {
@@ -177,11 +179,11 @@ func (l *lock) waitError(cause error) error {
 func (l *lock) renewIfLate(ctx context.Context, key replica.Text, token uint64, sentAt, ttl time.Duration) (_, _ time.Duration) {
 	now, _ := l.clock.Read()
 	left := leasing.Deadline(sentAt, ttl) - now
-	prompt := now-sentAt < ttl/4 && left >= l.Timeout(0)
+	prompt := now-sentAt < ttl/4 && left >= engine.Timeout(l.Backend, 0)
 	if prompt || ttl == l.ttl && left > 0 {
 		return sentAt, ttl
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(l.Timeout(ttl), l.ttl/2))
+	ctx, cancel := context.WithTimeout(ctx, min(engine.Timeout(l.Backend, ttl), l.ttl/2))
 	defer cancel()
 	if err := l.renewToken(ctx, key, token, l.ttl); err != nil {
 		return sentAt, ttl
@@ -291,12 +293,12 @@ func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, 
 func (l *lock) encodeRow(token uint64) (replica.Text, error) {
 	var encoded [8]byte
 	binary.BigEndian.PutUint64(encoded[:], token)
-	return l.EncodeValue(l.holding(encoded, l.self))
+	return l.Coder.EncodeValue(l.holding(encoded, l.self))
 }
 
 func (l *lock) CloseLock() error {
 	l.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), l.Timeout(engine.ShutdownTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), engine.Timeout(l.Backend, engine.ShutdownTimeout))
 	defer cancel()
 	l.shutdown(ctx, true)
 	return l.Backend.Close()

@@ -156,7 +156,7 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 	if err = cmp.Or(err, engine.CheckLease(lease)); err != nil {
 		return "", err
 	}
-	if err := l.EnsureDeclared(ctx); err != nil { // NewTurn needs the group's time
+	if err := l.EnsureDeclared(ctx); err != nil { // a turn needs the group's time
 		return "", err
 	}
 	lease = min(lease, engine.MaxLease)

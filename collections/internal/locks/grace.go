@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
@@ -26,7 +27,7 @@ func (l *lock) awaitGrace(ctx context.Context, rejection error) error {
 	defer context.AfterFunc(l.acquireCtx, func() { cancel(groups.ErrClosed) })()
 	delay := graceRetryDelay
 	// An attempt that is in flight at the deadline would have an unknown outcome.
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay+l.Timeout(graceRetryDelay) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay+engine.Timeout(l.Backend, graceRetryDelay) {
 		delay = time.Until(deadline) + time.Second // ctx ends the sleep
 	}
 	if l.Backend.Sleep(ctx, delay) {

@@ -46,13 +46,13 @@ type heldLease struct {
 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
 func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Duration) (Lease, error) {
-	ctx, stop := context.WithCancel(l.Lifetime)
+	ctx, stop := context.WithCancel(l.Lifetime.Context)
 	lease := &heldLease{
 		lock: l, key: key, token: token, stop: stop, done: make(chan struct{}), stopped: make(chan struct{}),
 		deadline: leasing.Deadline(sentAt, ttl),
 	}
 	l.leaseMu.Lock()
-	closed := l.acquireCtx.Err() != nil || !l.Background(func() { lease.keepAlive(ctx) })
+	closed := l.acquireCtx.Err() != nil || !l.Lifetime.TryGo(func() { lease.keepAlive(ctx) })
 	if !closed {
 		l.leases[lease] = struct{}{}
 		l.Local.HeldLocks.Add(1)
@@ -210,8 +210,8 @@ func (ls *heldLease) startRelease() *engine.Future {
 	ls.release = f
 	ls.closeDoneLocked() // no further renewal starts
 	l := ls.lock
-	if !l.Background(func() {
-		ctx, cancel := l.WithProgressTimeout(l.Lifetime, max(l.ttl, engine.SettleTimeout))
+	if !l.Lifetime.TryGo(func() {
+		ctx, cancel := l.WithProgressTimeout(l.Lifetime.Context, max(l.ttl, engine.SettleTimeout))
 		defer cancel()
 		err := l.releaseToken(ctx, ls.key, ls.token)
 		// A renewal in flight cannot undo the release. If it were canceled first, a client would have to fence it before the release.

@@ -20,7 +20,7 @@ func (l *lock) resumeTurn(previous uint64) (turn uint64, resumed bool) {
 	// A turn without a time stands for all callers of a handle, and a turn from the future would let later callers pass.
 	startedAt := -replica.TurnAge(previous, 0)
 	if startedAt == 0 || int64(startedAt) > l.Backend.Now() {
-		return l.NewTurn(), false
+		return l.Turns.New(l.Backend.Now()), false
 	}
 	return replica.NewTurn(uint64(startedAt.Microseconds()), l.Turns.Handle), true
 }
@@ -28,8 +28,8 @@ func (l *lock) resumeTurn(previous uint64) (turn uint64, resumed bool) {
 // keepTurn leaves the turn of a call that has returned in the wait queue for keptTurnTimeout.
 func (l *lock) keepTurn(call engine.QueuedTurn) {
 	l.countTurn(call, 1)
-	l.Background(func() {
-		l.Backend.Sleep(l.Lifetime, keptTurnTimeout)
+	l.Lifetime.TryGo(func() {
+		l.Backend.Sleep(l.Lifetime.Context, keptTurnTimeout)
 		l.countTurn(call, -1)
 		l.abandonUnusedTurn(call)
 	})

@@ -59,7 +59,7 @@ func (c *replicaView) judgeBlockers(ctx context.Context, cmd replica.Command) ju
 		s := c.instance.silences.observe(turns[0], j.head, maxStep, false)
 		facts.silent = s.total
 		if !c.Kind.IsLock() {
-			facts.running, facts.removals = c.IsTurnRunning(turns[0]), s.removals
+			facts.running, facts.removals = c.Local.IsTurnRunning(turns[0]), s.removals
 		}
 		if turns[0] == ahead.First {
 			if !facts.running && judgeWaiter(facts) != keepWaiter { // the group's status is expensive

@@ -37,7 +37,7 @@ func (i *instance) shrinkCaches() {
 		return
 	}
 	for _, c := range i.handles() {
-		started := c.Background(func() {
+		started := c.Lifetime.TryGo(func() {
 			defer i.caches.shrinking.Store(false)
 			c.inspect((*stateMachine).shrinkCaches)
 		})

@@ -119,7 +119,7 @@ func newClientHost(owner *member) *clientHost {
 		s.Time, s.Delay = max(owner.Now(), 0), owner.Delay()
 		return s
 	}, &i.metrics.clients)
-	owner.Tasks.Go(h.run)
+	owner.Lifetime.Go(h.run)
 	return h
 }
 
@@ -156,12 +156,12 @@ func (h *clientHost) setHealth(s remote.Health) {
 func (h *clientHost) run() {
 	defer h.owner.stopServing()
 	// The sleep detects a group that has stopped while it was online.
-	for h.Health().Err == nil && h.owner.Sleep(h.owner.Lifetime, time.Millisecond) {
+	for h.Health().Err == nil && h.owner.Sleep(h.owner.Lifetime.Context, time.Millisecond) {
 		announced, limit := h.Health(), engine.PollInterval // the reason changes while the replica is offline
 		if announced.Online {
 			limit = backoff.Coalesce(announceInterval)
 		}
-		ctx, cancel := context.WithTimeout(h.owner.Lifetime, limit)
+		ctx, cancel := context.WithTimeout(h.owner.Lifetime.Context, limit)
 		err := grouphealth.AwaitChange[groups.Option](ctx, h.owner.group, announced.Online, announced.Lagging())
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {

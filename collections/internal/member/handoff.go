@@ -159,7 +159,7 @@ func (c *member) requestPushes() {
 		if registered == nil {
 			registered = make(chan struct{}, 1)
 			h.receivers[m.Peer] = registered
-			c.Background(func() { c.runReceiver(m.Peer, registered) })
+			c.Lifetime.TryGo(func() { c.runReceiver(m.Peer, registered) })
 		}
 		chans.Signal(registered)
 	}
@@ -168,7 +168,7 @@ func (c *member) requestPushes() {
 // runReceiver receives the pushes of a peer until that fails or no client waits. The next early claim starts it again.
 func (c *member) runReceiver(peer id.PeerID, registered <-chan struct{}) {
 	if err := c.receivePushes(peer, registered); err != nil {
-		c.Sleep(c.Lifetime, handoffBackoff)
+		c.Sleep(c.Lifetime.Context, handoffBackoff)
 	}
 	c.handoffs.mu.Lock()
 	defer c.handoffs.mu.Unlock()
@@ -187,7 +187,7 @@ func (c *member) receivePushes(peer id.PeerID, registered <-chan struct{}) error
 	guard := remote.NewGuard(n.Disc, c.instance.Access, n.Logger)
 	defer guard.Close()
 	changed := make(chan struct{}, 1)
-	session, err := c.service.clients.Dialer().Open(c.Lifetime, peer, remote.Config{Guard: guard, Changed: func() { chans.Signal(changed) }})
+	session, err := c.service.clients.Dialer().Open(c.Lifetime.Context, peer, remote.Config{Guard: guard, Changed: func() { chans.Signal(changed) }})
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (c *member) receivePushes(peer id.PeerID, registered <-chan struct{}) error
 			continue
 		case <-idle.C:
 			return nil
-		case <-c.Lifetime.Done():
+		case <-c.Lifetime.Context.Done():
 			return nil
 		}
 		for c.earlyClaims.isRegistered() {
@@ -218,7 +218,7 @@ func (c *member) receivePushes(peer id.PeerID, registered <-chan struct{}) error
 func (c *member) receivePush(session *remote.Session) error {
 	x, requested := new(exchange.AwaitPush), time.Now()
 	response := exchange.ResponseMessage{X: x}
-	body, err := session.Call(c.Lifetime, nil, remote.Waiting, &exchange.RequestMessage{X: x, Digest: c.Types.Digest()}, nil)
+	body, err := session.Call(c.Lifetime.Context, nil, remote.Waiting, &exchange.RequestMessage{X: x, Digest: c.Types.Digest()}, nil)
 	if err == nil {
 		err = wirefmt.Decode(body, &response)
 	}
@@ -237,7 +237,7 @@ func (c *member) receivePush(session *remote.Session) error {
 	if age >= maxHandoffAge {
 		return errSlowHandoff
 	}
-	ctx, cancel := context.WithTimeout(c.Lifetime, maxHandoffAge-age)
+	ctx, cancel := context.WithTimeout(c.Lifetime.Context, maxHandoffAge-age)
 	defer cancel()
 	res, err := c.propose(ctx, &proposal{kind: receivedPush, command: *x.Push})
 	if err != nil {

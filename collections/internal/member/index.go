@@ -189,7 +189,7 @@ func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 			return
 		}
 	}
-	if t.indexing.CompareAndSwap(false, true) && !c.Background(func() { panics.Handle(func() { c.buildIndex(!full) }, c.disableIndex) }) {
+	if t.indexing.CompareAndSwap(false, true) && !c.Lifetime.TryGo(func() { panics.Handle(func() { c.buildIndex(!full) }, c.disableIndex) }) {
 		t.indexing.Store(false)
 	}
 }
@@ -197,7 +197,7 @@ func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 // disableIndex makes each read decode its own row, so that a decoder's panic reaches only the readers of that row.
 func (c *replicaView) disableIndex(p *panics.Panic) {
 	c.indexed.disabled.Store(true)
-	p.Log(c.NewLogger(), "a decoder panicked; reads bypass the cache until the collection is opened again")
+	p.Log(c.Local.NewLogger(), "a decoder panicked; reads bypass the cache until the collection is opened again")
 }
 
 // buildIndex builds the index from a snapshot of the rows, while reads and writes continue. It then replaces the
@@ -222,7 +222,7 @@ func (c *replicaView) buildIndex(hotOnly bool) {
 	}()
 	add := func(row replica.Row) bool {
 		x.apply(rows.Schema(), &replica.Change{Kind: replica.ChangePut, Key: row.Key, New: row.Value, Expires: row.Expires}, true)
-		return c.Lifetime.Err() == nil
+		return c.Lifetime.Context.Err() == nil
 	}
 	if hotOnly {
 		x.values, x.scratch = c.Types.Pair.NewIndexMap(0, true, c.Types.DecodesEachRead)
@@ -232,7 +232,7 @@ func (c *replicaView) buildIndex(hotOnly bool) {
 		x.values, x.scratch = c.Types.Pair.NewIndexMap(rows.Len(), false, c.Types.DecodesEachRead)
 		rows.Table().Range("", "")(add)
 	}
-	if c.Lifetime.Err() != nil {
+	if c.Lifetime.Context.Err() != nil {
 		return
 	}
 	c.state.inspect(func(m *stateMachine) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
@@ -135,7 +136,7 @@ func (m *stateMachine) trackGrace(c *replica.Command) {
 // startGraceInBackground makes an open handle start the grace period, so that the period also passes while the lock is idle.
 func (i *instance) startGraceInBackground() {
 	if c := i.servingHandle(); c != nil {
-		c.Background(func() { c.Retry(c.Lifetime, c.startGrace) })
+		c.Lifetime.TryGo(func() { engine.Retry(c.Lifetime.Context, c.Backend, c.startGrace) })
 	}
 }
 

@@ -33,7 +33,7 @@ func (c *member) recordLockRejection(batch []replica.Command, results []*exchang
 		return // the key has not been granted since that waiter arrived, so it has probably crashed
 	}
 	r := &c.instance.metrics.lockRejections
-	r.lastKey.Store(new(c.KeyText(string(batch[0].Do[0].Key))))
+	r.lastKey.Store(new(c.Coder.KeyText(string(batch[0].Do[0].Key))))
 	r.total.Inc()
 	r.recent.Add()
 }

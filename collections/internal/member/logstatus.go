@@ -23,7 +23,7 @@ import (
 
 // logLength returns the number of retained items of a log.
 func (c *replicaView) logLength() int {
-	v, err := c.viewLog(c.Lifetime, groups.Weak, nil)
+	v, err := c.viewLog(c.Lifetime.Context, groups.Weak, nil)
 	if err != nil {
 		return 0
 	}
@@ -34,7 +34,7 @@ func (c *replicaView) logLength() int {
 
 // describeLog adds the state of a log to a status.
 func (c *replicaView) describeLog(s *exchange.Status) {
-	s.Log, _ = c.logInfo(c.Lifetime, groups.Weak) // a closed handle has no state
+	s.Log, _ = c.logInfo(c.Lifetime.Context, groups.Weak) // a closed handle has no state
 	s.AddNote(status.LogSummary{Bytes: s.Log.Bytes, MaxBytes: s.Log.MaxBytes}.Warning())
 	for _, consumer := range consumersOf(&s.Log) {
 		if warning := consumer.Warning(); warning != "" {

@@ -43,9 +43,9 @@ type parkedMaintainers struct {
 
 // startMaintenance declares the writer's types, and runs its maintainer until that has no more work.
 func (c *member) startMaintenance(logger *slog.Logger) {
-	if c.group.When().Online(c.Lifetime) == nil {
-		_ = c.EnsureDeclared(c.Lifetime) // writes report the errors
-		_ = c.completeSchema(c.Lifetime)
+	if c.group.When().Online(c.Lifetime.Context) == nil {
+		_ = c.EnsureDeclared(c.Lifetime.Context) // writes report the errors
+		_ = c.completeSchema(c.Lifetime.Context)
 	}
 	(&maintainer{c, logger, c.Schema().RejectedAt}).run()
 }
@@ -72,7 +72,7 @@ func (p *parkedMaintainers) wake(r *replica.Replica) {
 		return
 	}
 	p.update(func(all []*maintainer) []*maintainer {
-		return slices.DeleteFunc(all, func(x *maintainer) bool { return x.hasWork(r) && x.coll.Background(x.run) })
+		return slices.DeleteFunc(all, func(x *maintainer) bool { return x.hasWork(r) && x.coll.Lifetime.TryGo(x.run) })
 	})
 }
 
@@ -106,7 +106,7 @@ func (x *maintainer) run() {
 // step does the work that is due, and waits until there may be more. It returns false if run must return.
 func (x *maintainer) step(schedules *scheduleTicker) bool {
 	c := x.coll
-	untilChange, stop := c.instance.Keys.UntilEvent(c.Lifetime, replica.ScheduleEvent)
+	untilChange, stop := c.instance.Keys.UntilEvent(c.Lifetime.Context, replica.ScheduleEvent)
 	defer stop()
 	committed := c.group.When().Committed()
 	var next int64
@@ -145,7 +145,7 @@ func (x *maintainer) step(schedules *scheduleTicker) bool {
 	if awake && next != 0 && !hasSchedules {
 		x.sleepWhileUnchanged(committed, next)
 	}
-	return awake && c.Lifetime.Err() == nil
+	return awake && c.Lifetime.Context.Err() == nil
 }
 
 // maxIdleTime limits sleepWhileUnchanged, because the group's clock can jump.
@@ -158,7 +158,7 @@ func (x *maintainer) sleepWhileUnchanged(committed groups.Watch, due int64) {
 	if idle <= 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(x.coll.Lifetime, min(idle, backoff.Coalesce(maxIdleTime)))
+	ctx, cancel := context.WithTimeout(x.coll.Lifetime.Context, min(idle, backoff.Coalesce(maxIdleTime)))
 	defer cancel()
 	_, _ = committed.Changed(ctx) // the next step detects that the handle is closed
 }
@@ -187,7 +187,7 @@ func (x *maintainer) cleanUp(due int64) time.Duration {
 	if wait > 0 {
 		return wait
 	}
-	if err := executeCleanup(c.Lifetime, c); err != nil {
+	if err := executeCleanup(c.Lifetime.Context, c); err != nil {
 		return engine.PollInterval
 	}
 	return 0

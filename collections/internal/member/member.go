@@ -57,11 +57,11 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	if err != nil {
 		return nil, err
 	}
-	t, logger := coll.Types, coll.NewLogger()
+	t, logger := coll.Types, coll.Local.NewLogger()
 	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
 	c.closing, c.startClosing = context.WithCancel(context.Background())
 	c.closingSkipsReplay = context.WithValue(c.closing, grouphealth.SkipReplay{}, true)
-	c.Backend = c
+	c.SetBackend(c)
 	c.state = c
 	c.Reader = reader
 	c.losses.Enabled = true
@@ -81,14 +81,14 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		c.group, err = groups.Join(net, o.Key, func() *stateMachine { return newStateMachine(k, own) }, append(group, o.Groups...)...)
 	}
 	if err != nil {
-		return nil, c.OpenError(err)
+		return nil, c.Local.OpenError(err)
 	}
 
 	c.inspect(func(m *stateMachine) {
 		c.instance, coll.Local = m.instance, &m.instance.Local // all handles share the instance of the first handle
 		t.AdoptSchema(m.data.Schema())
 		if c.indexed, err = c.instance.addHandle(c, t, o.Lease, node.Of(net).Memory); err == nil {
-			c.Types = c.indexed.Types
+			c.SetTypes(c.indexed.Types)
 			c.Types.AdoptSchema(m.data.Schema())
 		}
 	})
@@ -97,26 +97,26 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	}
 	if err != nil {
 		_ = c.group.Close()
-		return nil, c.OpenError(err)
+		return nil, c.Local.OpenError(err)
 	}
 	c.service.register(c.instance, c.group.ID())
 	c.Hooks, c.IsReplica = &c.service.ShutdownHooks, true
 	if p := groups.PreferenceOf(o.Groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}
-	c.StartLifetime(context.Background())
+	c.Lifetime.Start(context.Background())
 	if o.Quota != nil && !reader && !k.IsLock() && k != engine.KindLog {
 		c.pendingQuota.Store(o.Quota)
-		c.Tasks.Go(func() { c.storeQuota(*o.Quota) })
+		c.Lifetime.Go(func() { c.storeQuota(*o.Quota) })
 	}
-	c.Tasks.Go(func() {
-		err := c.group.When().Online(c.Lifetime)
+	c.Lifetime.Go(func() {
+		err := c.group.When().Online(c.Lifetime.Context)
 		if err == nil {
-			err = c.ConfirmSchema(c.Lifetime)
+			err = c.ConfirmSchema(c.Lifetime.Context)
 		}
 		if errors.Is(err, fault.ErrTypeMismatch) {
 			logger.Warn("this program cannot use the collection", "err", err)
-			_ = c.Declare(c.Lifetime) // makes the other nodes log the mismatch
+			_ = c.Declare(c.Lifetime.Context) // makes the other nodes log the mismatch
 		} else if !reader && (t.Current.Load() != nil || o.Votes) {
 			c.startMaintenance(logger)
 		}
@@ -130,7 +130,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 func (c *member) Close() error {
 	c.closeOnce.Do(func() {
 		c.startClosing()
-		c.RunClosers()
+		c.Lifetime.RunClosers()
 		c.stopServing()
 		c.StopTasks()
 		c.instance.parked.remove(c)
@@ -271,7 +271,7 @@ func (c *member) ApplyOption(ctx context.Context, o replica.Option) error {
 		err = c.StoreOption(ctx, cmd)
 	}
 	if err == nil && !applies && stored != o.Value {
-		c.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option; "+
+		c.Local.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option; "+
 			"change it with SetRetention, mosaik log retention or mosaik collection configure",
 			"option", o.Setting, "value", o.Setting.Display(o.Value), "stored", o.Setting.Display(stored))
 	}
@@ -284,13 +284,7 @@ type proxy struct{ member }
 
 func newProxy(owner *member, digest uint64) *proxy {
 	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: claiming.NewOffers(), handoffs: newHandoffs()}}
-	p.Collection = &engine.Collection{
-		Backend: p, Name: owner.Name, Kind: owner.Kind, Types: new(coding.Types), Local: &owner.instance.Local, Tracer: owner.Tracer,
-		Lifetime: owner.Lifetime, Tasks: owner.Tasks,
-	}
-	p.Types.Current.Store(&coding.Codecs{Digest: digest})
-	p.Declared.Store(true) // the client declares its types
-	p.Turns.Handle = engine.NewHandleNumber()
+	p.Collection = engine.NewProxy(owner.Collection, p, digest)
 	return p
 }
 

@@ -98,7 +98,7 @@ func (c *member) warnDroppedResults() {
 	minute := uint32(time.Now().Unix() / 60)
 	previous := c.resultWarningMinute.Swap(minute)
 	if previous != minute {
-		c.NewLogger().Warn("the memory or the disk is full: jobs are completed without their results; free space, or pause the queue")
+		c.Local.NewLogger().Warn("the memory or the disk is full: jobs are completed without their results; free space, or pause the queue")
 	}
 }
 
@@ -200,9 +200,9 @@ func (c *member) convert(ctx context.Context, needed bool) error {
 // sendWrite executes an admitted callerWrite. It downgrades the command if some member does not support it, and declares the
 // handle's types again if the schema has lost them.
 func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	ctx = c.WithSpanName(ctx, &cmd)
+	ctx = c.Spans().WithSpanName(ctx, &cmd)
 	if c.Kind.Prioritized {
-		c.NoteOwnReplacement(ctx, &cmd)
+		c.Local.NoteOwnReplacement(ctx, &cmd)
 		c.attachTrace(ctx, &cmd)
 	}
 	for {
@@ -262,8 +262,8 @@ func (c *member) reportDiscarded(reply *exchange.Reply) {
 	d := reply.Discarded
 	if n := int(d.Replaced + d.Removed); n > 0 {
 		c.instance.metrics.discardedJobs.Add(n)
-		c.NewLogger().Warn("an attempted job was removed or replaced, and may have made only some of its steps; check its targets",
-			"removed", d.Removed, "replaced", d.Replaced, "last_job", c.KeyText(d.LastKey))
+		c.Local.NewLogger().Warn("an attempted job was removed or replaced, and may have made only some of its steps; check its targets",
+			"removed", d.Removed, "replaced", d.Replaced, "last_job", c.Coder.KeyText(d.LastKey))
 	}
 }
 
@@ -321,7 +321,7 @@ func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
 	if !c.instance.hasFormat(replica.FormatManaged) || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
-	if encoded := c.EncodeTrace(ctx); encoded != "" {
+	if encoded := c.Spans().EncodeTrace(ctx); encoded != "" {
 		cmd.Do = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...)
 		cmd.V3 = true
 		cmd.Managed = true

@@ -144,8 +144,8 @@ func (c *replicaView) effectiveQuota() int64 {
 
 // storeQuota applies the handle's quota to the collection. It retries until it succeeds or the handle closes.
 func (c *member) storeQuota(quota int64) {
-	for c.ApplyOption(c.Lifetime, replica.Option{Setting: replica.SettingQuota, Value: quota}) != nil {
-		if !c.Sleep(c.Lifetime, engine.PollInterval) {
+	for c.ApplyOption(c.Lifetime.Context, replica.Option{Setting: replica.SettingQuota, Value: quota}) != nil {
+		if !c.Sleep(c.Lifetime.Context, engine.PollInterval) {
 			return
 		}
 	}

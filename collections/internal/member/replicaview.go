@@ -121,7 +121,7 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if f == nil {
 		return groups.ErrClosed
 	}
-	c.WarnAboutExport(new(c.replicaStatus()))
+	c.Local.WarnAboutExport(new(c.replicaStatus()))
 	rows := f.ExportedRows()
 	if clientopt.IsEphemeralExport(ctx) {
 		rows = f.Rows()
@@ -148,7 +148,7 @@ func (c *replicaView) Policy() replica.Policy {
 func (c *replicaView) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) (r *engine.Row) {
 	c.state.read(func(m *stateMachine) {
 		if x, has := pick(m.data.Queue()); has {
-			r = c.QueueRow(m.data.Schema(), x)
+			r = c.Coder.QueueRow(m.data.Schema(), x)
 		}
 	})
 	return r
@@ -169,7 +169,7 @@ func (c *replicaView) Entry(key any) *engine.Row {
 func (c *replicaView) Cell(ctx context.Context) (r *engine.Row, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		if x, ok := m.data.Table().Get(""); ok {
-			r = new(c.RowOf(m.data.Schema(), "", "", x.Value))
+			r = new(c.Coder.RowOf(m.data.Schema(), "", "", x.Value))
 		}
 	}), groups.Weak)
 	return r, err
@@ -195,7 +195,7 @@ func (c *replicaView) Queue(descending bool, yield func(*engine.Row) bool) {
 		rows = f.Queue().Descend()
 	}
 	for x := range rows {
-		if !yield(c.QueueRow(f.Schema(), x)) {
+		if !yield(c.Coder.QueueRow(f.Schema(), x)) {
 			return
 		}
 	}
@@ -213,7 +213,7 @@ func (c *replicaView) Jobs(onlyFailed bool, yield func(*engine.Row, *replica.Job
 	}
 	for x := range rows {
 		x = visibleJob(x, f.Queue(), now)
-		if !yield(c.QueueRow(f.Schema(), x.Row), &x) {
+		if !yield(c.Coder.QueueRow(f.Schema(), x.Row), &x) {
 			return
 		}
 	}
@@ -250,7 +250,7 @@ func (c *replicaView) Scan(keys coding.KeyRange, yield func(*engine.Row) bool) {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		if r := c.RowOf(f.Schema(), x.Key, "", x.Value); sorter != nil {
+		if r := c.Coder.RowOf(f.Schema(), x.Key, "", x.Value); sorter != nil {
 			sorter.Add(x.Key, &r)
 		} else if !yield(&r) {
 			return
@@ -270,7 +270,7 @@ func (c *replicaView) At(i uint64) (r *engine.Row) {
 			i = n - 1
 		}
 		if i < n {
-			x := c.RowOf(m.data.Schema(), "", "", l.Get(int(i)))
+			x := c.Coder.RowOf(m.data.Schema(), "", "", l.Get(int(i)))
 			r = &x
 		}
 	})
@@ -284,7 +284,7 @@ func (c *replicaView) List(yield func(int, *engine.Row) bool) {
 		return
 	}
 	for i, x := range f.List().All() {
-		if r := c.RowOf(f.Schema(), "", "", x); !yield(i, &r) {
+		if r := c.Coder.RowOf(f.Schema(), "", "", x); !yield(i, &r) {
 			return
 		}
 	}

@@ -75,7 +75,7 @@ func (r *tickRunner) enqueueUnique(ctx context.Context, schema *replica.Schema, 
 	case job.State != replica.JobFailed: // the job could fail before the command is applied, and would then be replaced
 		cmd.Do = cmd.Do[:1]
 	case !c.Types.HasStringKeys():
-		return nil, fault.DeadLetter(c.KeyText(s.Key))
+		return nil, fault.DeadLetter(c.Coder.KeyText(s.Key))
 	default:
 		typ := replica.RowType{Key: schema.Key, Priority: schema.Priority, Value: previousType}
 		err := jobqueue.MoveDeadLetter(&cmd, typ, replica.JobRow{Row: previous, Job: job}, func(cmd replica.Command) error {

@@ -114,7 +114,7 @@ func (t *scheduleTicker) stop() {
 
 // start runs f in a goroutine that stop waits for, and returns the function that cancels it.
 func (t *scheduleTicker) start(f func(context.Context)) context.CancelFunc {
-	ctx, cancel := context.WithCancel(t.coll.Lifetime)
+	ctx, cancel := context.WithCancel(t.coll.Lifetime.Context)
 	t.running.Go(func() {
 		defer cancel()
 		f(ctx)

@@ -22,7 +22,7 @@ func (t *txn) Put(r engine.Request) {
 		typ, data := t.valueAt(key)
 		r.Seen = t.Types.Seen(r.Value, typ, data)
 	}
-	op, err := t.EncodeRequest(&r)
+	op, err := t.Coder.EncodeRequest(&r)
 	if err == nil && op.Act == replica.Put && t.readSet[string(op.Key)] != nil {
 		typ, data := t.valueAt(string(op.Key))
 		op.Value, err = t.Types.Preserve(typ, data, op.Value)
@@ -31,7 +31,7 @@ func (t *txn) Put(r engine.Request) {
 		t.Abort(err)
 		return
 	}
-	cmd := t.Command(op)
+	cmd := t.Coder.Command(op)
 	t.stage(&cmd, t.Now())
 }
 
@@ -102,7 +102,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 	queued := false
 	defer func() {
 		if turn != 0 {
-			c.EndTurn(turn)
+			c.Local.EndTurn(turn)
 		}
 		if queued {
 			c.AbandonTurn(engine.QueuedTurn{Turn: turn})
@@ -143,7 +143,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 			_, version, err := c.Apply(ctx, replica.Command{Identity: identity})
 			return version, err
 		}
-		cmd := t.addConditions(c.Command(t.writes...))
+		cmd := t.addConditions(c.Coder.Command(t.writes...))
 		if loss := t.fieldLoss(&cmd); loss != nil {
 			_, version, err := c.RecordedOr(ctx, identity, fault.FieldLoss(loss))
 			return version, err
@@ -189,10 +189,7 @@ func (c *member) beginTx() (t *txn) {
 	}
 	t.replicaView = c.replicaView
 	t.state = t
-	t.Collection = &engine.Collection{
-		Backend: t, InTxn: true, Name: c.Name, Kind: c.Kind, Types: c.Types, PriorityTypes: c.PriorityTypes, Local: &c.instance.Local,
-	}
-	t.Declared.Store(true) // runTxn checks that
+	t.Collection = engine.NewTxn(c.Collection, t) // runTxn has declared the types
 	if c.Types.HasMessages() {
 		t.messages = &txnMessages{removed: make(map[string][]replica.Value)}
 		t.copy.data.Sink = t.noteRemoved
@@ -273,7 +270,7 @@ func (t *txn) inspect(f func(*stateMachine)) {
 func (t *txn) Execute(_ context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	res, err := t.StageVisible(&cmd, t.Now())
 	if res.Problem == replica.Undecodable {
-		err = t.Reject(fault.ErrCannotHold)
+		err = engine.Reject(t.Backend, fault.ErrCannotHold)
 	}
 	return &res, 0, err
 }
@@ -299,11 +296,11 @@ func (t *txn) ImportLines(ctx context.Context, r io.Reader) (engine.Outcome, err
 }
 
 func (t *txn) Transact(context.Context, TxnFunc) (groups.Index, error) {
-	return 0, t.Reject(errNestedTxn)
+	return 0, engine.Reject(t.Backend, errNestedTxn)
 }
 
 func (t *txn) DeleteSource(context.Context, string) (bool, error) {
-	return false, t.Reject(fault.ErrCannotDeleteSource)
+	return false, engine.Reject(t.Backend, fault.ErrCannotDeleteSource)
 }
 
 // Abort implements engine.Backend. It keeps the transaction from committing. The first error is kept.
@@ -326,7 +323,7 @@ func (t *txn) AfterCommit(f func()) { t.onCommit = append(t.onCommit, f) }
 func (t *txn) StageVisible(cmd *replica.Command, now int64) (exchange.Reply, error) {
 	for _, key := range cmd.UniqueKeys() {
 		if t.copy.data.Queue().Job(string(key)).AsOf(now).State == replica.JobFailed {
-			t.Abort(fault.DeadLetter(t.KeyText(string(key))))
+			t.Abort(fault.DeadLetter(t.Coder.KeyText(string(key))))
 		}
 	}
 	for i := range cmd.If {

@@ -122,8 +122,8 @@ func (c *member) sendHeartbeats(request context.Context, cmd replica.Command, ro
 	if cmd.Turn == 0 || rtt < heartbeatInterval/3+c.Delay().QuorumSync {
 		return
 	}
-	c.Background(func() {
-		ctx, cancel := context.WithTimeout(c.Lifetime, max(roundTrips*rtt, heartbeatInterval-time.Millisecond))
+	c.Lifetime.TryGo(func() {
+		ctx, cancel := context.WithTimeout(c.Lifetime.Context, max(roundTrips*rtt, heartbeatInterval-time.Millisecond))
 		defer cancel()
 		for alive := true; alive; {
 			next := time.Now().Add(heartbeatInterval)
@@ -131,7 +131,7 @@ func (c *member) sendHeartbeats(request context.Context, cmd replica.Command, ro
 			if !ahead.Queued || ahead.SameHandle {
 				return
 			}
-			if v := c.judgeBlockers(c.Lifetime, cmd).first; held <= 0 && v != probeWaiter {
+			if v := c.judgeBlockers(c.Lifetime.Context, cmd).first; held <= 0 && v != probeWaiter {
 				_, _ = c.ExecuteMany(ctx, cmd.Heartbeat()) // after a failure, the client may lose its place
 			}
 			alive = c.Sleep(ctx, time.Until(next))

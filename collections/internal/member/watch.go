@@ -45,16 +45,16 @@ func (c *replicaView) watch(ctx context.Context, filter replica.KeyFilter, from 
 		err = c.ConfirmSchema(ctx)
 	}
 	if errors.Is(err, fault.ErrTypeMismatch) {
-		c.WarnWatchEnded(err)
+		c.Local.WarnWatchEnded(err)
 	}
 	if err != nil {
 		return
 	}
 	caughtUp := func(groups.Index) bool { return true }
 	if engine.WantsReady(ctx) {
-		yield, caughtUp = c.AddReady(yield)
+		yield, caughtUp = c.Coder.AddReady(yield)
 	}
-	c.streamChanges(ctx, filter, from, c.EventsOf(yield), caughtUp)
+	c.streamChanges(ctx, filter, from, c.Coder.EventsOf(yield), caughtUp)
 }
 
 // Resume implements Handle.

@@ -31,76 +31,76 @@ type collection struct {
 }
 
 func (h *collection) Write(ctx context.Context, r engine.Request, value any) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
 	return h.Handle.Write(ctx, r, value)
 }
 
 func (h *collection) WriteIf(ctx context.Context, old any, r engine.Request, value any) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
 	return h.Handle.WriteIf(ctx, old, r, value)
 }
 
 func (h *collection) WriteAll(ctx context.Context, conditions []engine.Condition, requests []engine.Request, failedKey any) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "batch").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "batch").End(&err)
 	return h.Handle.WriteAll(ctx, conditions, requests, failedKey)
 }
 
 func (h *collection) WriteMany(ctx context.Context, act replica.Action, all iter.Seq[engine.Request]) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(act)).End(&err)
 	return h.Handle.WriteMany(ctx, act, all)
 }
 
 func (h *collection) Count(ctx context.Context, r engine.Request) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(r.Act)).End(&err)
 	return h.Handle.Count(ctx, r)
 }
 
 func (h *collection) DeletePrefix(ctx context.Context, prefix any) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "delete prefix").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "delete prefix").End(&err)
 	return h.Handle.DeletePrefix(ctx, prefix)
 }
 
 func (h *collection) Update(ctx context.Context, key any, e engine.UpdateFunc) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "update").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "update").End(&err)
 	return h.Handle.Update(ctx, key, e)
 }
 
 func (h *collection) Pop(ctx context.Context, act replica.Action) (_ *engine.Row, _ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(act)).End(&err)
 	return h.Handle.Pop(ctx, act)
 }
 
 func (h *collection) RemoveRange(ctx context.Context, from, to any, exclusive bool) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "delete range").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "delete range").End(&err)
 	return h.Handle.RemoveRange(ctx, from, to, exclusive)
 }
 
 func (h *collection) Push(ctx context.Context, r engine.Request, value any) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "push").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "push").End(&err)
 	return h.Handle.Push(ctx, r, value)
 }
 
 func (h *collection) Export(ctx context.Context, w io.Writer) (err error) {
-	defer h.c.StartCall(&ctx, "export").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "export").End(&err)
 	return h.Handle.Export(ctx, w)
 }
 
 func (h *collection) ImportLines(ctx context.Context, r io.Reader) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "import").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "import").End(&err)
 	return h.Handle.ImportLines(ctx, r)
 }
 
 func (h *collection) LastSequence(ctx context.Context, source string) (_ uint64, _ bool, err error) {
-	defer h.c.StartCall(&ctx, "last sequence").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "last sequence").End(&err)
 	return h.Handle.LastSequence(ctx, source)
 }
 
 func (h *collection) SourcesAfter(ctx context.Context, id []byte) (_ []replica.Source, err error) {
-	defer h.c.StartCall(&ctx, "list sources").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "list sources").End(&err)
 	return h.Handle.SourcesAfter(ctx, id)
 }
 
 func (h *collection) DeleteSource(ctx context.Context, name string) (_ bool, err error) {
-	defer h.c.StartCall(&ctx, "delete source").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "delete source").End(&err)
 	return h.Handle.DeleteSource(ctx, name)
 }

@@ -30,7 +30,7 @@ type queue struct {
 }
 
 func (h *queue) Take(ctx context.Context, lease time.Duration) (_ jobqueue.Job, err error) {
-	defer h.c.StartCall(&ctx, "take").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "take").End(&err)
 	j, err := h.Queue.Take(ctx, lease)
 	return wrapJob(h.c, j), err
 }
@@ -50,57 +50,57 @@ func (h *queue) JobStatus(ctx context.Context, key any, wait bool) (_ exchange.J
 	if wait {
 		operation = "wait"
 	}
-	defer h.c.StartCall(&ctx, operation).End(&err)
+	defer h.c.Spans().StartCall(&ctx, operation).End(&err)
 	return h.Queue.JobStatus(ctx, key, wait)
 }
 
 func (h *queue) Enqueue(ctx context.Context, jobs []jobqueue.Request) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "enqueue").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "enqueue").End(&err)
 	return h.Queue.Enqueue(ctx, jobs)
 }
 
 func (h *queue) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) (_ groups.Index, err error) {
-	defer h.c.StartCall(&ctx, "set policy").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "set policy").End(&err)
 	return h.Queue.SetPolicy(ctx, p)
 }
 
 func (h *queue) ApplyToFailed(ctx context.Context, act replica.Action) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(act)).End(&err)
 	return h.Queue.ApplyToFailed(ctx, act)
 }
 
 func (h *queue) ApplyToLease(ctx context.Context, token string, op func(replica.JobRef) replica.Op, then ...replica.Op) (err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(op(replica.JobRef{}).Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(op(replica.JobRef{}).Act)).End(&err)
 	return h.Queue.ApplyToLease(ctx, token, op, then...)
 }
 
 func (h *queue) CompleteLease(ctx context.Context, token string, result json.RawMessage, next []jobqueue.Request) (err error) {
-	defer h.c.StartCall(&ctx, "finish").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "finish").End(&err)
 	return h.Queue.CompleteLease(ctx, token, result, next)
 }
 
 func (h *queue) SetSchedule(ctx context.Context, spec schedule.Spec, template jobqueue.Request) (err error) {
-	defer h.c.StartCall(&ctx, "set schedule").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "set schedule").End(&err)
 	return h.Queue.SetSchedule(ctx, spec, template)
 }
 
 func (h *queue) ChangeSchedule(ctx context.Context, op replica.Op) (_ bool, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(op.Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(op.Act)).End(&err)
 	return h.Queue.ChangeSchedule(ctx, op)
 }
 
 func (h *queue) Schedules(ctx context.Context) (_ *exchange.ReadSchedules, err error) {
-	defer h.c.StartCall(&ctx, "list schedules").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "list schedules").End(&err)
 	return h.Queue.Schedules(ctx)
 }
 
 func (h *queue) Administer(ctx context.Context, ops ...replica.Op) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(ops[0].Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(ops[0].Act)).End(&err)
 	return h.Queue.Administer(ctx, ops...)
 }
 
 func (h *queue) Purge(ctx context.Context, state replica.JobState) (_ engine.Outcome, err error) {
-	defer h.c.StartCall(&ctx, "purge").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "purge").End(&err)
 	return h.Queue.Purge(ctx, state)
 }
 
@@ -118,12 +118,12 @@ type leaser struct {
 }
 
 func (h *leaser) TakeLease(ctx context.Context, lease, wait time.Duration, accept jobqueue.AcceptFunc) (_ bool, err error) {
-	defer h.c.StartCall(&ctx, "take").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "take").End(&err)
 	return h.Leaser.TakeLease(ctx, lease, wait, accept)
 }
 
 func (h *leaser) RunBatch(ctx context.Context, b clientopt.JobBatch, accept jobqueue.AcceptFunc) (_ []clientopt.CompletionState, _ int, err error) {
-	defer h.c.StartCall(&ctx, "batch").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "batch").End(&err)
 	return h.Leaser.RunBatch(ctx, b, accept)
 }
 
@@ -141,31 +141,31 @@ type job struct {
 }
 
 func (h *job) Extend(ctx context.Context, lease time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "extend").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "extend").End(&err)
 	return h.Job.Extend(ctx, lease)
 }
 
 func (h *job) Done(ctx context.Context) (err error) {
-	defer h.c.StartCall(&ctx, "finish").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "finish").End(&err)
 	return h.Job.Done(ctx)
 }
 
 func (h *job) DoneAndEnqueue(ctx context.Context, next []jobqueue.Request) (err error) {
-	defer h.c.StartCall(&ctx, "finish").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "finish").End(&err)
 	return h.Job.DoneAndEnqueue(ctx, next)
 }
 
 func (h *job) Return(ctx context.Context, after time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "return").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "return").End(&err)
 	return h.Job.Return(ctx, after)
 }
 
 func (h *job) Fail(ctx context.Context, cause error) (err error) {
-	defer h.c.StartCall(&ctx, "fail").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "fail").End(&err)
 	return h.Job.Fail(ctx, cause)
 }
 
 func (h *job) Detach(ctx context.Context, lease time.Duration) (_ string, err error) {
-	defer h.c.StartCall(&ctx, "detach").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "detach").End(&err)
 	return h.Job.Detach(ctx, lease)
 }

@@ -29,23 +29,23 @@ func (h *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (_ leas
 	if wait {
 		operation = "acquire"
 	}
-	defer h.c.StartCall(&ctx, operation).End(&err)
+	defer h.c.Spans().StartCall(&ctx, operation).End(&err)
 	held, err := h.Handle.Acquire(ctx, key, wait)
 	return wrapLease(h.c, held), err
 }
 
 func (h *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait time.Duration) (_ string, err error) {
-	defer h.c.StartCall(&ctx, "acquire").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "acquire").End(&err)
 	return h.Handle.AcquireLease(ctx, key, lease, wait)
 }
 
 func (h *lock) ExtendDetached(ctx context.Context, token string, lease time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "extend").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "extend").End(&err)
 	return h.Handle.ExtendDetached(ctx, token, lease)
 }
 
 func (h *lock) ApplyToDetached(ctx context.Context, token string, act replica.Action, lease time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "release").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "release").End(&err)
 	return h.Handle.ApplyToDetached(ctx, token, act, lease)
 }
 
@@ -63,13 +63,13 @@ type entries struct {
 }
 
 func (h *entries) PutEphemeral(ctx context.Context, key, value any) (_ leasing.Lease, err error) {
-	defer h.c.StartCall(&ctx, "put ephemeral").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "put ephemeral").End(&err)
 	held, err := h.Handle.PutEphemeral(ctx, key, value)
 	return wrapLease(h.c, held), err
 }
 
 func (h *entries) UpdateEphemeral(ctx context.Context, held leasing.Lease, value any) (err error) {
-	defer h.c.StartCall(&ctx, "update ephemeral").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "update ephemeral").End(&err)
 	if l, ok := held.(*heldLease); ok { // the inner handle accepts only its own type
 		held = l.Lease
 	}
@@ -77,22 +77,22 @@ func (h *entries) UpdateEphemeral(ctx context.Context, held leasing.Lease, value
 }
 
 func (h *entries) PutLeased(ctx context.Context, key, value any, lease time.Duration) (_ string, err error) {
-	defer h.c.StartCall(&ctx, "put ephemeral").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "put ephemeral").End(&err)
 	return h.Handle.PutLeased(ctx, key, value, lease)
 }
 
 func (h *entries) UpdateLeased(ctx context.Context, token string, value any) (err error) {
-	defer h.c.StartCall(&ctx, "update ephemeral").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "update ephemeral").End(&err)
 	return h.Handle.UpdateLeased(ctx, token, value)
 }
 
 func (h *entries) ExtendLease(ctx context.Context, token string, lease time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "extend").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "extend").End(&err)
 	return h.Handle.ExtendLease(ctx, token, lease)
 }
 
 func (h *entries) ReleaseLease(ctx context.Context, token string) (err error) {
-	defer h.c.StartCall(&ctx, "release").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "release").End(&err)
 	return h.Handle.ReleaseLease(ctx, token)
 }
 
@@ -110,11 +110,11 @@ type heldLease struct {
 }
 
 func (h *heldLease) Release(ctx context.Context) (err error) {
-	defer h.c.StartCall(&ctx, "release").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "release").End(&err)
 	return h.Lease.Release(ctx)
 }
 
 func (h *heldLease) Detach(ctx context.Context, lease time.Duration) (_ string, err error) {
-	defer h.c.StartCall(&ctx, "detach").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "detach").End(&err)
 	return h.Lease.Detach(ctx, lease)
 }

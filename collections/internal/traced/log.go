@@ -29,38 +29,38 @@ type log struct {
 }
 
 func (h *log) Append(ctx context.Context, n int, item func(int) any) (_ eventlog.Span, err error) {
-	defer h.c.StartCall(&ctx, "append").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "append").End(&err)
 	return h.Handle.Append(ctx, n, item)
 }
 
 func (h *log) AppendIf(ctx context.Context, next uint64, n int, item func(int) any) (_ eventlog.Span, _ bool, err error) {
-	defer h.c.StartCall(&ctx, "append").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "append").End(&err)
 	return h.Handle.AppendIf(ctx, next, n, item)
 }
 
 func (h *log) Trim(ctx context.Context, before logread.Position) (err error) {
-	defer h.c.StartCall(&ctx, "trim").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "trim").End(&err)
 	return h.Handle.Trim(ctx, before)
 }
 
 func (h *log) Resolve(ctx context.Context, p logread.Position) (_ logread.Position, _ uint64, err error) {
-	defer h.c.StartCall(&ctx, "resolve").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "resolve").End(&err)
 	return h.Handle.Resolve(ctx, p)
 }
 
 func (h *log) Info(ctx context.Context) (_ exchange.LogInfo, err error) {
-	defer h.c.StartCall(&ctx, "info").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "info").End(&err)
 	return h.Handle.Info(ctx)
 }
 
 func (h *log) SetRetention(ctx context.Context, r engine.RetentionOptions) (err error) {
-	defer h.c.StartCall(&ctx, "set retention").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "set retention").End(&err)
 	return h.Handle.SetRetention(ctx, r)
 }
 
 func (h *log) Read(ctx context.Context, from, to logread.Position, yield eventlog.ItemFunc) {
 	var last error // the caller can continue after an error, such as one for an item that it cannot decode
-	defer h.c.StartCall(&ctx, "read").End(&last)
+	defer h.c.Spans().StartCall(&ctx, "read").End(&last)
 	h.Handle.Read(ctx, from, to, func(item *eventlog.RawItem, err error) bool {
 		last = err
 		return yield(item, err)
@@ -79,32 +79,32 @@ type cursor struct {
 }
 
 func (h *cursor) Commit(ctx context.Context, reader eventlog.Reader, offset uint64) (err error) {
-	defer h.c.StartCall(&ctx, "commit cursor").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "commit cursor").End(&err)
 	return h.Cursor.Commit(ctx, reader, offset)
 }
 
 func (h *cursor) Seek(ctx context.Context, p logread.Position) (err error) {
-	defer h.c.StartCall(&ctx, "seek cursor").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "seek cursor").End(&err)
 	return h.Cursor.Seek(ctx, p)
 }
 
 func (h *cursor) Delete(ctx context.Context) (_ bool, err error) {
-	defer h.c.StartCall(&ctx, "delete cursor").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "delete cursor").End(&err)
 	return h.Cursor.Delete(ctx)
 }
 
 func (h *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (_ eventlog.CursorLease, _ bool, err error) {
-	defer h.c.StartCall(&ctx, "acquire cursor").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "acquire cursor").End(&err)
 	return h.Cursor.AcquireLease(ctx, lease, wait)
 }
 
 func (h *cursor) ExtendLease(ctx context.Context, token string, lease, wait time.Duration) (err error) {
-	defer h.c.StartCall(&ctx, "extend cursor").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "extend cursor").End(&err)
 	return h.Cursor.ExtendLease(ctx, token, lease, wait)
 }
 
 func (h *cursor) ApplyToLease(ctx context.Context, token string, op func(replica.CursorRef) replica.Op) (err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(op(replica.CursorRef{}).Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(op(replica.CursorRef{}).Act)).End(&err)
 	return h.Cursor.ApplyToLease(ctx, token, op)
 }
 
@@ -114,7 +114,7 @@ type workers struct {
 }
 
 func (h *workers) Take(ctx context.Context, lease time.Duration) (_ jobqueue.Job, _ *eventlog.RawItem, err error) {
-	defer h.c.StartCall(&ctx, "take").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "take").End(&err)
 	j, item, err := h.Workers.Take(ctx, lease)
 	return wrapJob(h.c, j), item, err
 }
@@ -125,41 +125,41 @@ func (h *workers) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue
 }
 
 func (h *workers) TakeLease(ctx context.Context, lease, wait time.Duration, decode func(*eventlog.RawItem) error) (_ string, _ *eventlog.JobItem, err error) {
-	defer h.c.StartCall(&ctx, "take").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "take").End(&err)
 	return h.Workers.TakeLease(ctx, lease, wait, decode)
 }
 
 func (h *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b clientopt.JobBatch, accept eventlog.AcceptFunc) (_ eventlog.BatchResult, err error) {
-	defer h.c.StartCall(&ctx, "batch").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "batch").End(&err)
 	return h.Workers.RunBatch(ctx, sender, b, accept)
 }
 
 func (h *workers) FailedJobs(ctx context.Context, yield func(*eventlog.JobItem) bool) (err error) {
-	defer h.c.StartCall(&ctx, "list failed").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "list failed").End(&err)
 	return h.Workers.FailedJobs(ctx, yield)
 }
 
 func (h *workers) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) (err error) {
-	defer h.c.StartCall(&ctx, "set policy").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "set policy").End(&err)
 	return h.Workers.SetPolicy(ctx, p)
 }
 
 func (h *workers) Seek(ctx context.Context, p logread.Position) (err error) {
-	defer h.c.StartCall(&ctx, "seek workers").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "seek workers").End(&err)
 	return h.Workers.Seek(ctx, p)
 }
 
 func (h *workers) Delete(ctx context.Context) (_ bool, err error) {
-	defer h.c.StartCall(&ctx, "delete workers").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "delete workers").End(&err)
 	return h.Workers.Delete(ctx)
 }
 
 func (h *workers) Administer(ctx context.Context, op replica.Op, offset uint64) (_ *exchange.Reply, err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(op.Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(op.Act)).End(&err)
 	return h.Workers.Administer(ctx, op, offset)
 }
 
 func (h *workers) ApplyToLease(ctx context.Context, token string, op func(replica.JobRef) replica.Op) (err error) {
-	defer h.c.StartCall(&ctx, engine.OperationName(op(replica.JobRef{}).Act)).End(&err)
+	defer h.c.Spans().StartCall(&ctx, engine.OperationName(op(replica.JobRef{}).Act)).End(&err)
 	return h.Workers.ApplyToLease(ctx, token, op)
 }

@@ -24,12 +24,12 @@ type localReplica struct {
 }
 
 func (h *localReplica) Strong(ctx context.Context) (err error) {
-	defer h.c.StartCall(&ctx, "strong").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "strong").End(&err)
 	return h.Handle.Strong(ctx)
 }
 
 func (h *localReplica) Transact(ctx context.Context, do member.TxnFunc) (_ groups.Index, err error) {
-	defer h.c.StartCall(&ctx, "transaction").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "transaction").End(&err)
 	return h.Handle.Transact(ctx, do)
 }
 
@@ -41,26 +41,26 @@ type admin struct {
 }
 
 func (h *admin) Backup(ctx context.Context, w io.Writer) (_ groups.Index, err error) {
-	defer h.c.StartCall(&ctx, "backup").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "backup").End(&err)
 	return h.GroupAdmin.Backup(ctx, w)
 }
 
 func (h *admin) RecoveryPlan(ctx context.Context) (_ groups.Plan, err error) {
-	defer h.c.StartCall(&ctx, "plan recovery").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "plan recovery").End(&err)
 	return h.GroupAdmin.RecoveryPlan(ctx)
 }
 
 func (h *admin) Recover(ctx context.Context, p groups.Plan) (err error) {
-	defer h.c.StartCall(&ctx, "recover").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "recover").End(&err)
 	return h.GroupAdmin.Recover(ctx, p)
 }
 
 func (h *admin) Merge(ctx context.Context, history string) (err error) {
-	defer h.c.StartCall(&ctx, "merge").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "merge").End(&err)
 	return h.GroupAdmin.Merge(ctx, history)
 }
 
 func (h *admin) RemoveMember(ctx context.Context, peer mosaik.PeerID) (err error) {
-	defer h.c.StartCall(&ctx, "remove member").End(&err)
+	defer h.c.Spans().StartCall(&ctx, "remove member").End(&err)
 	return h.GroupAdmin.RemoveMember(ctx, peer)
 }
