@@ -23,22 +23,22 @@ func handleOf[H handle](c *call) H { return c.collection.Client.(H) }
 // runOnCollection calls the route handler with the collection that the path names. A read without the strong parameter
 // falls back to stale data if no quorum is reachable.
 func (c *call) runOnCollection(ctx context.Context) (response, error) {
-	deadline := time.Now().Add(c.timeout())
+	deadline, policy := time.Now().Add(c.timeout()), c.quorumPolicy()
 	if wait := c.params.wait(); wait > 0 {
-		c.waitEnd = time.Now().Add(max(wait, min(queryParam(c.params, "timeout", time.Duration(0)), maxTimeout)))
+		policy.waitEnd = time.Now().Add(max(wait, min(queryParam(c.params, "timeout", time.Duration(0)), maxTimeout)))
 	}
 	strong, explicit := c.params[strongParam.name].(bool)
-	c.stale = explicit && !strong
+	policy.stale = explicit && !strong
 	defer c.collection.release(&c.handles)
-	res, err := c.attempt(ctx, deadline)
+	res, err := c.attempt(ctx, deadline, policy)
 	if err == nil || c.route.writes() || explicit || c.route.neverStale || !c.isOffline(err) {
 		return res, err
 	}
-	if soon := time.Now().Add(staleTimeout + c.allowance()); c.collection.wasOnline.Load() || deadline.Before(soon) || c.failsOver() {
+	if soon := time.Now().Add(staleTimeout + c.allowance()); c.collection.wasOnline.Load() || deadline.Before(soon) || policy.failsOver {
 		deadline = soon
 	}
-	c.stale = true
-	if res, err = c.attempt(ctx, deadline); !c.isOffline(err) {
+	policy.stale = true
+	if res, err = c.attempt(ctx, deadline, policy); !c.isOffline(err) {
 		c.w.Header().Set(staleHeader, "true")
 		c.metrics.staleReads.Inc()
 	}
@@ -50,8 +50,8 @@ var errTypesDeclared = errors.New("the types of the collection have just been de
 
 // attempt opens the collection and calls the route handler. It repeats the call once if the types have changed. A
 // transfer may exceed the deadline while the collection is online.
-func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error) {
-	if c.stale {
+func (c *call) attempt(ctx context.Context, deadline time.Time, policy quorumPolicy) (response, error) {
+	if policy.stale {
 		ctx = collections.WithStaleReads(ctx)
 	}
 	transferTime := c.transferTime()
@@ -64,14 +64,14 @@ func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error
 		defer cancelWaits()
 	}
 	for repeated := false; ; repeated = true {
-		if err := c.openCollection(ctx, c.route.kind, c.pathParams["name"]); err != nil {
+		if err := c.openCollection(ctx, c.route.kind, c.pathParams["name"], policy); err != nil {
 			return response{}, c.annotate(err, false)
 		}
 		stop := func() bool { return true }
-		if reachable := c.collection.reachable(); c.abortsWithoutQuorum() && reachable.Err() == nil {
+		if reachable := c.collection.reachable(); policy.aborts(c.collection.cachedCollection) && reachable.Err() == nil {
 			stop = context.AfterFunc(reachable, cancel)
-		} else if !c.waitEnd.IsZero() {
-			stop = c.collection.onOutageAfter(c.waitEnd, cancel)
+		} else if !policy.waitEnd.IsZero() {
+			stop = c.collection.onOutageAfter(policy.waitEnd, cancel)
 		} else if transferTime > 0 {
 			stop = c.collection.onOfflineAfter(deadline, cancel)
 		}
@@ -102,7 +102,7 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 		return response{}, err
 	}
 	mayBeLarge := c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()
-	if mayBeLarge && c.class() != classLongPoll { // A long poll would block other reads while it waits.
+	if mayBeLarge && c.route.class(c.params) != classLongPoll { // A long poll would block other reads while it waits.
 		if err := c.reserveReadMemory(ctx); err != nil {
 			return response{}, err
 		}
@@ -122,63 +122,40 @@ func (c *call) reserveReadMemory(ctx context.Context) (err error) {
 	return err
 }
 
-// failsOver reports whether the client has shown that it tries other servers.
-func (c *call) failsOver() bool {
-	asksForReplication := c.dedup == dedupRequired && c.http.Header.Get(idempotencyHeader) != ""
-	return c.heartbeat != 0 || asksForReplication || c.http.Header[heartbeatHeader] != nil
-}
-
-// waitsForQuorum reports whether the call waits until its timeout or c.waitEnd while no quorum is reachable. It does if the
-// client has stated how long it waits or the collection may still be starting, unless there is an alternative: stale data or
-// another server.
-func (c *call) waitsForQuorum() bool {
-	_, hasTimeout := c.params["timeout"]
-	mayBeStale := !c.route.writes() && !c.route.neverStale && !queryParam(c.params, strongParam.name, false)
-	return (hasTimeout || c.params.wait() > 0 || !c.collection.wasOnline.Load()) && !mayBeStale && !c.failsOver()
-}
-
-// abortsWithoutQuorum reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat
-// waits for its outcome instead.
-func (c *call) abortsWithoutQuorum() bool {
-	mayRepeat := !c.route.writes() || c.route.claims || c.repeatable() || c.dedup == dedupRequired
-	return mayRepeat && !c.stale && !c.waitsForQuorum()
-}
-
 // openCollection acquires c.collection, and waits until it can serve the call. The caller must release
 // it, also after an error.
-func (c *call) openCollection(ctx context.Context, k *kind, name string) error {
+func (c *call) openCollection(ctx context.Context, k *kind, name string, policy quorumPolicy) error {
 	if err := c.collection.acquire(ctx, &c.handles, k, name); err != nil {
 		return err
 	}
 	cached := c.collection.cachedCollection
-	if c.stale && cached.wasOnline.Load() || cached.Connection().Online {
+	if policy.stale && cached.wasOnline.Load() || cached.Connection().Online {
 		return nil
 	}
-	waitsForQuorum := c.waitsForQuorum() // The result changes if the collection comes online just as the wait ends.
+	waitsForQuorum := policy.waits(cached) // The result changes if the collection comes online just as the wait ends.
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(cached.reachable(), cancel)()
 	switch err := cached.Online(wait); {
 	case errors.Is(err, collections.ErrAccessDenied):
-		return c.accessDenied(ctx, k, err)
+		return c.accessDenied(ctx, k, cached.key.name, err)
 	case err == nil || wait.Err() == nil || ctx.Err() != nil:
 		return err
-	case c.stale:
+	case policy.stale:
 		return nil
 	case !waitsForQuorum:
 		return c.collection.offline(effectNone)
-	case c.waitEnd.IsZero():
+	case policy.waitEnd.IsZero():
 		return cached.Online(ctx)
 	}
-	ctx, stop := context.WithDeadline(ctx, c.waitEnd)
+	ctx, stop := context.WithDeadline(ctx, policy.waitEnd)
 	defer stop()
 	return cached.Online(ctx)
 }
 
 // accessDenied returns the error for a collection whose members do not accept this node.
-func (c *call) accessDenied(ctx context.Context, k *kind, cause error) error {
-	name := c.collection.key.name
-	if what := c.requiredCredentials(ctx, k, name); what != "" {
+func (s *server) accessDenied(ctx context.Context, k *kind, name string, cause error) error {
+	if what := s.requiredCredentials(ctx, k, name); what != "" {
 		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.Name, name, what)
 	}
 	return errorf(functions.PermissionDenied, "%v", cause)
@@ -198,7 +175,7 @@ func (c *call) annotate(err error, aborted bool) error {
 	p := toProblem(err)
 	interrupted := p.Code == codeName(functions.DeadlineExceeded) || p.Code == codeName(functions.Unavailable) || aborted && p.Code == codeName(functions.Canceled)
 	switch {
-	case c.rejectedByStringType(err):
+	case c.collection.rejectedByStringType(&c.body, err):
 		p.Message += stringTypeAdvice
 		return p
 	case !c.collection.isHeld() || !interrupted || isUnsupported(err):

@@ -62,17 +62,17 @@ var writeHeaders = []string{"If-Match", "If-None-Match", idempotencyKeyHeader, i
 
 // checkWriteHeaders rejects a write that would otherwise be applied without a restriction that its client has asked for:
 // one of writeHeaders has several values, If-Match is empty, or the route does not support preconditions.
-func (c *call) checkWriteHeaders() error {
-	if !c.route.writes() {
+func (r *route) checkWriteHeaders(h http.Header) error {
+	if !r.writes() {
 		return nil
 	}
-	if !c.route.conditional {
-		if err := c.rejectConditions(); err != nil {
+	if !r.conditional {
+		if err := rejectConditions(h); err != nil {
 			return err
 		}
 	}
 	for _, name := range writeHeaders {
-		switch values := c.http.Header[name]; {
+		switch values := h[name]; {
 		case len(values) == 0:
 		case slices.ContainsFunc(values, func(v string) bool { return v != values[0] }):
 			return invalidf(name, "the header %s has %d values; nothing was written", name, len(values))
@@ -84,9 +84,9 @@ func (c *call) checkWriteHeaders() error {
 }
 
 // rejectConditions returns an error if the request has precondition headers.
-func (c *call) rejectConditions() error {
+func rejectConditions(h http.Header) error {
 	for _, name := range []string{"If-Match", "If-None-Match"} {
-		if c.http.Header[name] != nil {
+		if h[name] != nil {
 			return invalidf(name, "this operation does not support preconditions; nothing was written")
 		}
 	}
@@ -132,24 +132,24 @@ func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (write
 		}
 		// A conflict must not use up the idempotency key, because the next value may match too.
 		o, err := w.ifEqual(fingerprint.Tentative(ctx), old)
-		if err == nil && o.Duplicate && c.isStep() { // The first attempt may have replaced another value.
+		if err == nil && o.Duplicate && c.params.isStep() { // The first attempt may have replaced another value.
 			break
 		}
 		o.Value = cmp.Or(w.reported, old)
 		if err != nil || o.OK {
 			return o, err
 		}
-		if c.keyed { // The key may be recorded as failed, in which case every further attempt fails.
+		if c.dedup.keyed { // The key may be recorded as failed, in which case every further attempt fails.
 			if now, _, err := w.load(); err != nil || now == old {
 				break
 			}
 		}
 	}
-	o, applied, err := c.skipWrite(ctx) // An earlier attempt may have changed the value.
+	o, applied, err := c.dedup.skipWrite(ctx, &c.collection) // An earlier attempt may have changed the value.
 	if err == nil && !applied {
 		err = preconditionFailed(w.key, fmt.Sprintf("the value does not match the ETag %s", etag))
 	}
-	if !c.isStep() { // The outcome of a step already has the reported value.
+	if !c.params.isStep() { // The outcome of a step already has the reported value.
 		o.Value = cmp.Or(w.reported, o.Value)
 	}
 	o.OK = true

@@ -44,6 +44,15 @@ const (
 	dedupRequired
 )
 
+// deduplication is what a call knows about the identity of its write.
+type deduplication struct {
+	key     string // the Idempotency-Key; empty if the call has none or ignores it
+	stepKey string // the default key of a job that a step pushes
+	mode    dedupMode
+	keyed   bool // the collection stores the idempotency key, or another identity of the write
+	final   bool // every repetition of the request gets the same response
+}
+
 // pinnedServer returns the server that a request is pinned to, or "" if there is none.
 func pinnedServer(r *http.Request) string {
 	if id := r.Header.Get(serverHeader); id != anyServer {
@@ -61,13 +70,11 @@ func (s *server) checkServer(r *http.Request) error {
 		Message: "the request is addressed to another server, or to this server before it restarted: this attempt was not applied, but an earlier one may have been"}
 }
 
-// chooseDedup validates the idempotency headers of a write, and sets c.idempotencyKey and c.dedup.
-func (c *call) chooseDedup() error {
-	if err := c.checkServer(c.http); err != nil {
-		return err
-	}
-	key, where := c.http.Header.Get(idempotencyKeyHeader), c.http.Header.Get(idempotencyHeader)
-	switch c.idempotencyKey = key; {
+// choose validates the idempotency headers of a write, and sets key and mode. isCached reports whether the
+// idempotencyCache has a key.
+func (d *deduplication) choose(r *http.Request, toCollection bool, isCached func(key string) bool) error {
+	key, where := r.Header.Get(idempotencyKeyHeader), r.Header.Get(idempotencyHeader)
+	switch d.key = key; {
 	case len(key) > maxIdempotencyKeyLen:
 		return invalidf(idempotencyKeyHeader, "the Idempotency-Key has %d bytes, at most %d are allowed", len(key), maxIdempotencyKeyLen)
 	case where == inSlot && parseSlotKey(key) == nil:
@@ -76,15 +83,15 @@ func (c *call) chooseDedup() error {
 		return invalidf(idempotencyHeader, "%s must be %s, not %.40q", idempotencyHeader, replicated, where)
 	case where != "" && key == "":
 		return invalidf(idempotencyKeyHeader, "%s requires an Idempotency-Key", idempotencyHeader)
-	case where != "" && c.route.kind == nil:
+	case where != "" && !toCollection:
 		return mustPin("only writes to collections are deduplicated across servers")
 	case where != "":
-		c.dedup = dedupRequired
-	case key == "" || c.route.kind == nil:
-	case pinnedServer(c.http) != "" || c.idempotency.has(c):
-		c.dedup = dedupPinned
+		d.mode = dedupRequired
+	case key == "" || !toCollection:
+	case pinnedServer(r) != "" || isCached(key):
+		d.mode = dedupPinned
 	default:
-		c.dedup = dedupRequired
+		d.mode = dedupRequired
 	}
 	return nil
 }
@@ -110,19 +117,23 @@ func (c *call) execute(free func()) (res response, err error) {
 	ctx := c.http.Context()
 	if c.route.writes() && !c.repeatable() {
 		// Checked after reading the body, so that a client that is still sending gets the response.
-		if err := c.chooseDedup(); err != nil {
+		if err := c.checkServer(c.http); err != nil {
+			return response{}, err
+		}
+		isCached := func(key string) bool { return c.idempotency.has(cacheKeyOf(c, key)) }
+		if err := c.dedup.choose(c.http, c.route.kind != nil, isCached); err != nil {
 			return response{}, err
 		}
 	}
-	if c.idempotencyKey == "" {
+	if c.dedup.key == "" {
 		return c.run(ctx)
 	}
-	if c.dedup == dedupRequired {
+	if c.dedup.mode == dedupRequired {
 		res, err = c.run(ctx)
 		if isUnsupported(err) {
 			return response{}, mustPin(err.Error())
 		}
-		c.final = err == nil && res.value != nil || err != nil && toProblem(err).final
+		c.dedup.final = err == nil && res.value != nil || err != nil && toProblem(err).final
 		return res, err
 	}
 	handedOver = true
@@ -139,28 +150,28 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 	case identified != nil:
 		return serveIdentified(identified, c)
 	}
-	c.keyed = c.dedup != dedupNone
-	if c.recordsSlot() && c.keyed {
+	c.dedup.keyed = c.dedup.mode != dedupNone
+	if c.route.recordsSlot(c.http.Header) && c.dedup.keyed {
 		return c.serveInSlot(ctx)
 	}
-	if c.keyed {
+	if c.dedup.keyed {
 		digest := digestOf(c)
-		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.idempotencyKey), c)
-		if c.dedup != dedupPinned || !isUnsupported(err) {
+		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.dedup.key), c)
+		if c.dedup.mode != dedupPinned || !isUnsupported(err) {
 			return res, err
 		}
-		c.keyed = false
+		c.dedup.keyed = false
 	}
 	return c.route.serve(ctx, c)
 }
 
 // skipWrite ends a write that has nothing to do. If the collection stores the idempotency key, no other attempt can take
 // effect afterwards. If one already has, skipWrite returns its outcome with the previous value, and sets applied.
-func (c *call) skipWrite(ctx context.Context) (o writeResult, applied bool, err error) {
-	if !c.keyed {
-		return writeResult{Version: c.collection.types.Version}, false, nil
+func (d *deduplication) skipWrite(ctx context.Context, h *heldCollection) (o writeResult, applied bool, err error) {
+	if !d.keyed {
+		return writeResult{Version: h.types.Version}, false, nil
 	}
-	first, err := clientopt.Skip(ctx, c.collection.Client)
+	first, err := clientopt.Skip(ctx, h.Client)
 	return writeResult{Value: collections.JSON(first.Value), Version: collections.Version(first.Version), Evicted: first.Evicted}, first.Applied, err
 }
 
@@ -169,7 +180,7 @@ func remove[T any](ctx context.Context, c *call, write func() (collections.Outco
 	if !c.collection.untyped() {
 		return write()
 	}
-	o, applied, err := c.skipWrite(ctx)
+	o, applied, err := c.dedup.skipWrite(ctx, &c.collection)
 	if applied {
 		err = errTypesDeclared
 	}

@@ -82,7 +82,7 @@ func removeHandler[H handle](write func(H, context.Context, collections.JSON) (w
 }
 
 func listSet(ctx context.Context, c *call) (response, error) {
-	query, err := c.pageQuery()
+	query, err := c.collection.pageQuery(c.params)
 	if err != nil {
 		return response{}, err
 	}
@@ -110,7 +110,7 @@ func hasElement(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	ok, err := handleOf[*jsonSet](c).Has(ctx, x)
-	return response{value: true}, c.checkFound(x, ok, err)
+	return response{value: true}, c.collection.key.checkFound(x, ok, err)
 }
 
 func addElement(ctx context.Context, c *call) (response, error) {
@@ -121,11 +121,11 @@ func addElement(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(handleOf[*jsonSet](c).Add(ctx, x, c.putOptions()...))
+	return writeResponse(handleOf[*jsonSet](c).Add(ctx, x, c.params.putOptions()...))
 }
 
 func listList(ctx context.Context, c *call) (response, error) {
-	after, continues, err := c.afterCursor()
+	after, continues, err := c.collection.key.afterCursor(c.params)
 	if err != nil {
 		return response{}, err
 	}
@@ -141,7 +141,7 @@ func listList(ctx context.Context, c *call) (response, error) {
 	}
 	if page.More {
 		last := page.Items[len(page.Items)-1].Key
-		out.Next, out.Cursor = new(strconv.Itoa(last)), c.formatCursor(pageCursor{last, listing.ListCursor})
+		out.Next, out.Cursor = new(strconv.Itoa(last)), c.collection.key.formatCursor(pageCursor{last, listing.ListCursor})
 	}
 	return response{value: out}, err
 }
@@ -164,26 +164,26 @@ func popElement(ctx context.Context, c *call) (response, error) {
 }
 
 // position parses the list index in the path.
-func (c *call) position() (int, error) {
-	n, err := intParam.parse("position", []string{c.pathParams["position"]})
+func (v pathValues) position() (int, error) {
+	n, err := intParam.parse("position", []string{v["position"]})
 	if err != nil {
 		return 0, err
 	}
 	return n.(int), nil
 }
 
-func (c *call) positionNotFound(i int) error {
-	return notFoundf("position", "the list %q has no position %d", c.collection.key.name, i).asFinal()
+func (k collectionKey) positionNotFound(i int) error {
+	return notFoundf("position", "the list %q has no position %d", k.name, i).asFinal()
 }
 
 func getElement(ctx context.Context, c *call) (response, error) {
-	i, err := c.position()
+	i, err := c.pathParams.position()
 	if err != nil {
 		return response{}, err
 	}
 	v, ok, err := handleOf[*jsonList](c).Get(ctx, i)
 	if err == nil && !ok {
-		err = c.positionNotFound(i)
+		err = c.collection.key.positionNotFound(i)
 	}
 	return valueResponse(v), err
 }
@@ -218,7 +218,7 @@ func insertElement(ctx context.Context, c *call) (response, error) {
 
 // writeElement writes at the list index in the path, subject to the request's preconditions.
 func (c *call) writeElement(ctx context.Context, always func(int) (writeResult, error), ifEqual func(context.Context, int, collections.JSON) (writeResult, error)) (response, error) {
-	i, err := c.position()
+	i, err := c.pathParams.position()
 	if err != nil {
 		return response{}, err
 	}
@@ -228,7 +228,7 @@ func (c *call) writeElement(ctx context.Context, always func(int) (writeResult, 
 		always: func() (writeResult, error) {
 			o, err := always(i)
 			if err == nil && !o.OK {
-				err = c.positionNotFound(i)
+				err = c.collection.key.positionNotFound(i)
 			}
 			return o, err
 		},

@@ -39,7 +39,7 @@ func putEphemeral(ctx context.Context, c *call) (response, error) {
 		case err != nil:
 			return response{}, grantError(err)
 		case ok:
-			return c.heldResponse(token), c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return m.ReleaseLease(ctx, token) })
+			return c.params.heldResponse(token), c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return m.ReleaseLease(ctx, token) })
 		case !time.Now().Before(until):
 			return response{}, errorf(functions.Aborted, "the map %q already has the key %.80s", c.collection.key.name, key)
 		}
@@ -77,7 +77,7 @@ func updateEphemeral(ctx context.Context, c *call) (response, error) {
 
 func extendEphemeral(ctx context.Context, c *call) (response, error) {
 	token := collections.LeaseToken(c.pathParams["id"])
-	return c.heldResponse(token), ephemeralError(token, handleOf[*jsonMap](c).ExtendLease(ctx, token, c.params.lease()+lockGrace))
+	return c.params.heldResponse(token), ephemeralError(token, handleOf[*jsonMap](c).ExtendLease(ctx, token, c.params.lease()+lockGrace))
 }
 
 func releaseEphemeral(ctx context.Context, c *call) (response, error) {

@@ -87,7 +87,7 @@ func takeCall(ctx context.Context, c *call) (response, error) {
 	}
 	lease := min(queryParam(c.params, "lease", defaultCallLease), maxTimeout)
 	start := time.Now()
-	taken, err := broker.Take(ctx, name, c.workerName(), min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
+	taken, err := broker.Take(ctx, name, workerName(c.http.Header), min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
 	switch {
 	case errors.Is(err, callbroker.ErrServedByProgram):
 		return response{}, errorf(functions.AlreadyExists, "cannot serve %q: %v; use another server", name, err)

@@ -61,17 +61,12 @@ type heartbeats struct {
 	deferred bool
 }
 
-// startHeartbeats takes the response from the call and starts its heartbeats. It returns nil if the client has not
-// asked for them, or accepts an event stream, which has its own heartbeats.
-func (c *call) startHeartbeats() *heartbeats {
-	if c.heartbeat == 0 || acceptsEvents(c.http) {
-		return nil
-	}
-	h, w := new(heartbeats), c.w
-	c.w = nil
+// startHeartbeats starts the heartbeats of a response. Nothing else may use w until stop has returned.
+func startHeartbeats(w http.ResponseWriter, interval time.Duration) *heartbeats {
+	h := new(heartbeats)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.timer = time.AfterFunc(c.heartbeat, func() {
+	h.timer = time.AfterFunc(interval, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.stopped {
@@ -87,7 +82,7 @@ func (c *call) startHeartbeats() *heartbeats {
 		}
 		// If a write fails, net/http cancels the request.
 		if _, err := io.WriteString(w, "\n"); err == nil && http.NewResponseController(w).Flush() == nil {
-			h.timer.Reset(backoff.UntilMultiple(c.heartbeat))
+			h.timer.Reset(backoff.UntilMultiple(interval))
 		}
 	})
 	return h

@@ -19,7 +19,8 @@ import (
 )
 
 // idempotencyCache stores the responses to requests with an Idempotency-Key, so that a retry at this process does not
-// repeat the effect. It serves the requests whose key a collection may not store; see chooseDedup. It is safe for concurrent use.
+// repeat the effect. It serves the requests whose key a collection may not store; see [deduplication.choose]. It is
+// safe for concurrent use.
 //
 // The tokens share its capacity. While the cache is full, only the tokens that use at least an equal share lose their
 // responses early and cannot add keys. The other tokens can fill the cache up to twice its capacity.
@@ -113,8 +114,8 @@ func (ic *idempotencyCache) isFullForLocked(usage *tokenUsage) bool {
 // running if the client disconnects, unless the route claims a job or a lock. do calls free once the request's slots are no
 // longer needed.
 func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (response, error) {
-	req := &idempotentRequest{key: cacheKeyOf(c, c.idempotencyKey), digest: digestOf(c), done: make(chan struct{})}
-	if slot := parseSlotKey(c.idempotencyKey); slot != nil {
+	req := &idempotentRequest{key: cacheKeyOf(c, c.dedup.key), digest: digestOf(c), done: make(chan struct{})}
+	if slot := parseSlotKey(c.dedup.key); slot != nil {
 		req.slot, req.sequence = cacheKeyOf(c, slot.Name), slot.Sequence
 	}
 	prev, full := ic.add(req, tokenIDOf(c.http))
@@ -181,7 +182,7 @@ func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest,
 func (ic *idempotencyCache) runRequest(ctx context.Context, req *idempotentRequest, c *call) {
 	req.response, req.err = c.run(ctx)
 	req.abandoned = req.err != nil && ctx.Err() != nil // A job or lock granted in the meantime is released.
-	mayRunAgain := req.err != nil && (toProblem(req.err).Effect == effectNone || c.keyed)
+	mayRunAgain := req.err != nil && (toProblem(req.err).Effect == effectNone || c.dedup.keyed)
 	if req.abandoned || mayRunAgain {
 		ic.forget(req)
 		return
@@ -226,9 +227,8 @@ func (req *idempotentRequest) bytes() int {
 	return len(text)
 }
 
-// has reports whether the cache has a request with the key of a call.
-func (ic *idempotencyCache) has(c *call) bool {
-	key := cacheKeyOf(c, c.idempotencyKey)
+// has reports whether the cache has a request with a key.
+func (ic *idempotencyCache) has(key cacheKey) bool {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	return ic.byKey[key] != nil

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -105,20 +106,20 @@ const (
 )
 
 // withWorker returns the context for a claim.
-func (c *call) withWorker(ctx context.Context) context.Context {
-	return clientopt.WithWorker(ctx, c.workerName())
+func withWorker(ctx context.Context, h http.Header) context.Context {
+	return clientopt.WithWorker(ctx, workerName(h))
 }
 
 // workerName returns the name of the requesting process, if it has one. An invalid name is sanitized instead of rejected.
-func (c *call) workerName() string {
-	return displaynames.Line(c.http.Header.Get(workerHeader), maxWorkerSize)
+func workerName(h http.Header) string {
+	return displaynames.Line(h.Get(workerHeader), maxWorkerSize)
 }
 
 func takeJob(ctx context.Context, c *call) (response, error) {
 	q := handleOf[*jsonQueue](c)
 	arrived := time.Now()
 	leaseStart := arrived
-	j, ok, err := q.TakeLease(clientopt.WithLeaseStart(c.withWorker(ctx), &leaseStart), c.params.lease(), c.params.wait())
+	j, ok, err := q.TakeLease(clientopt.WithLeaseStart(withWorker(ctx, c.http.Header), &leaseStart), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, grantError(err)
 	}
@@ -126,7 +127,7 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	out := jobOf(j, c.params.lease())
-	if c.dedup == dedupRequired {
+	if c.dedup.mode == dedupRequired {
 		out.Ready = clientopt.Jobs[leasedJob](q).ReadyJobs()
 		// The idempotencyCache never has this response, so it cannot reach a later request. The margin of 1% covers a clock
 		// that runs faster than the client's.
@@ -154,7 +155,7 @@ type jobSource interface {
 // jobs returns the queue or the worker group in the path.
 func (c *call) jobs() jobSource {
 	if c.route.kind == logKind {
-		return c.workers()
+		return consumerOf(c).workers()
 	}
 	return handleOf[*jsonQueue](c)
 }
@@ -165,18 +166,18 @@ func jobID(attempt int, token collections.LeaseToken) string {
 }
 
 // jobID splits the job ID in the path. The queue reports a malformed token as lost.
-func (c *call) jobID() (attempt int, token collections.LeaseToken) {
-	number, rest, _ := strings.Cut(c.pathParams["id"], ".")
+func (v pathValues) jobID() (attempt int, token collections.LeaseToken) {
+	number, rest, _ := strings.Cut(v["id"], ".")
 	attempt, _ = strconv.Atoi(number)
 	return attempt, collections.LeaseToken(rest)
 }
 
 // jobResponse returns the response to an operation on the job in the path.
-func (c *call) jobResponse(err error) (response, error) {
+func (v pathValues) jobResponse(err error) (response, error) {
 	if !errors.Is(err, collections.ErrLost) {
 		return response{value: outcome{OK: true}}, err
 	}
-	p := errorf(functions.Aborted, "unknown job %.40q: it was completed, returned or removed, or another worker claimed it after its lease expired", c.pathParams["id"])
+	p := errorf(functions.Aborted, "unknown job %.40q: it was completed, returned or removed, or another worker claimed it after its lease expired", v["id"])
 	if errors.Is(err, collections.ErrSuperseded) {
 		p.Message, p.Superseded = err.Error(), true
 	}
@@ -185,25 +186,25 @@ func (c *call) jobResponse(err error) (response, error) {
 }
 
 func doneJob(ctx context.Context, c *call) (response, error) {
-	_, token := c.jobID()
-	return c.jobResponse(c.jobs().CompleteLease(ctx, token))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(c.jobs().CompleteLease(ctx, token))
 }
 
 func returnJob(ctx context.Context, c *call) (response, error) {
-	_, token := c.jobID()
-	return c.jobResponse(c.jobs().ReleaseLease(ctx, token, c.params.delay()))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(c.jobs().ReleaseLease(ctx, token, c.params.delay()))
 }
 
 func snoozeJob(ctx context.Context, c *call) (response, error) {
-	_, token := c.jobID()
-	return c.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.params.delay())))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.params.delay())))
 }
 
 // extendJob extends the lease of a job. If the job was replaced or removed, the request fails but still
 // extends the claim, so that the replacement does not start before the worker has stopped.
 func extendJob(ctx context.Context, c *call) (response, error) {
-	_, token := c.jobID()
-	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.params.lease()))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(c.jobs().ExtendLease(ctx, token, c.params.lease()))
 }
 
 // failJob reports a failed attempt.
@@ -216,8 +217,8 @@ func failJob(ctx context.Context, c *call) (response, error) {
 	if queryParam(c.params, "permanent", false) {
 		cause = collections.Permanent(cause)
 	}
-	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).FailLease(ctx, token, cause))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(handleOf[*jsonQueue](c).FailLease(ctx, token, cause))
 }
 
 // allJobsHandler returns a route handler that applies an operation to all jobs in a state.

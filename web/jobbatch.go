@@ -81,7 +81,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(c.withWorker(ctx), batch)
+	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(withWorker(ctx, c.http.Header), batch)
 	out := jobBatchResult{Jobs: []job{}, batchOutcome: batchOutcomeOf(result, extended)}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
@@ -91,7 +91,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 }
 
 func runItemBatch(ctx context.Context, c *call) (response, error) {
-	w, err := c.startingWorkers()
+	w, err := consumerOf(c).startingWorkers()
 	if err != nil {
 		return response{}, err
 	}
@@ -99,7 +99,7 @@ func runItemBatch(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(c.withWorker(c.withExisting(ctx)), w, batch)
+	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(withWorker(c.params.withExisting(ctx), c.http.Header), w, batch)
 	out := itemBatchResult{Jobs: []logJob{}, batchOutcome: batchOutcomeOf(result, extended), Trimmed: logProblem(result.Loss)}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))

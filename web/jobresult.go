@@ -97,8 +97,8 @@ func completeJob(ctx context.Context, c *call) (response, error) {
 			return response{}, err
 		}
 	}
-	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).CompleteLeaseWith(ctx, token, body.Result, next...))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(handleOf[*jsonQueue](c).CompleteLeaseWith(ctx, token, body.Result, next...))
 }
 
 // decodeLists decodes a body that is an object with lists into v. It reserves memory for their elements until free is called.

@@ -55,7 +55,7 @@ func (s *server) configureLimits() {
 	if bytes == 0 {
 		return
 	}
-	s.nodeMemory = n.Memory
+	s.nodeMemory, s.occupancy.nodeMemory = n.Memory, n.Memory
 	s.memory.limit = 4 * n.MemoryLimit.Buffer(memoryBudget/4) // an eighth of a low limit
 	l.minWaiting, l.buffers = int(bytes>>20), bytes/64
 	l.bodyWaits = memoryBudget / s.memory.limit // A smaller budget takes longer for the same burst.

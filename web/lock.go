@@ -146,7 +146,7 @@ func acquire(ctx context.Context, c *call) (response, error) {
 		return response{}, grantError(err)
 	}
 	if !ok {
-		p := c.heldError(ctx, l)
+		p := c.collection.key.heldError(ctx, l, c.pathParams)
 		if place.Keep && place.Turn != 0 {
 			p.Place = strconv.FormatUint(place.Turn, 10)
 		}
@@ -155,13 +155,13 @@ func acquire(ctx context.Context, c *call) (response, error) {
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return l.ReleaseLease(ctx, token) }); err != nil {
 		return response{}, err
 	}
-	return c.heldResponse(token), nil
+	return c.params.heldResponse(token), nil
 }
 
 // heldError returns the error for a lock that was not granted in time.
-func (c *call) heldError(ctx context.Context, l locker) *problem {
-	what := c.collection.key.kind + " " + strconv.Quote(c.collection.key.name)
-	if key, keyed := c.pathParams[keyParam]; keyed {
+func (k collectionKey) heldError(ctx context.Context, l locker, path pathValues) *problem {
+	what := k.kind + " " + strconv.Quote(k.name)
+	if key, keyed := path[keyParam]; keyed {
 		what = fmt.Sprintf("key %.80q of the %s", key, what)
 	}
 	if by, _, _ := l.Holder(collections.WithStaleReads(ctx)); by != "" {
@@ -170,8 +170,8 @@ func (c *call) heldError(ctx context.Context, l locker) *problem {
 	return errorf(functions.Aborted, "the %s is held, or another caller is waiting for it", what)
 }
 
-func (c *call) heldResponse(token collections.LeaseToken) response {
-	return response{value: held{string(token), token.FencingToken(), c.params.lease().Milliseconds()}}
+func (q queryValues) heldResponse(token collections.LeaseToken) response {
+	return response{value: held{string(token), token.FencingToken(), q.lease().Milliseconds()}}
 }
 
 // grantError explains the loss of a job or a lock that an earlier attempt with the same idempotency key was granted.
@@ -188,7 +188,7 @@ const releaseTimeout = 2 * time.Second
 // releaseIfAbandoned releases a job or a lock that was granted after its request was canceled, and returns the cause of
 // the cancellation. If the collection stores the idempotency key, the grant belongs to the client's other attempts.
 func (c *call) releaseIfAbandoned(ctx context.Context, release func(context.Context) error) error {
-	if c.keyed || c.http.Context().Err() == nil {
+	if c.dedup.keyed || c.http.Context().Err() == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout+c.allowance())
@@ -198,20 +198,20 @@ func (c *call) releaseIfAbandoned(ctx context.Context, release func(context.Cont
 }
 
 // lockError explains the loss of the lease in the path.
-func (c *call) lockError(err error) error {
+func (v pathValues) lockError(err error) error {
 	if !errors.Is(err, collections.ErrLost) {
 		return err
 	}
-	return errorf(functions.Aborted, "the lock is lost: lease %.40q has expired or was released", c.pathParams["id"]).asFinal()
+	return errorf(functions.Aborted, "the lock is lost: lease %.40q has expired or was released", v["id"]).asFinal()
 }
 
 func extendLock(ctx context.Context, c *call) (response, error) {
 	l, _ := c.locker() // The path has no key.
 	token := collections.LeaseToken(c.pathParams["id"])
-	return c.heldResponse(token), c.lockError(l.ExtendLease(ctx, token, c.params.lease()+lockGrace))
+	return c.params.heldResponse(token), c.pathParams.lockError(l.ExtendLease(ctx, token, c.params.lease()+lockGrace))
 }
 
 func releaseLock(ctx context.Context, c *call) (response, error) {
 	l, _ := c.locker() // The path has no key.
-	return response{value: outcome{OK: true}}, c.lockError(l.ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
+	return response{value: outcome{OK: true}}, c.pathParams.lockError(l.ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
 }

@@ -135,12 +135,12 @@ func itemOf(item collections.Item[collections.JSON], unavailable error) logItem 
 }
 
 func showLog(ctx context.Context, c *call) (response, error) {
-	info, err := c.logInfo(ctx)
+	info, err := c.collection.logInfo(ctx)
 	return response{value: info}, err
 }
 
-func (c *call) logInfo(ctx context.Context) (logInfo, error) {
-	i, err := handleOf[*jsonLog](c).Info(ctx)
+func (h *heldCollection) logInfo(ctx context.Context) (logInfo, error) {
+	i, err := h.Client.(*jsonLog).Info(ctx)
 	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}, i.KeepUnread, i.MaxBytes}
 	for _, x := range i.Cursors {
 		out.Cursors = append(out.Cursors, cursorInfo{progressOf(x.Progress), x.Reader})
@@ -175,7 +175,7 @@ func appendBatch(ctx context.Context, c *call) (response, error) {
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.
 func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON, error)) (response, error) {
-	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+	if err := c.collection.declareTypes(ctx, c.net, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(logKind.Name, clientopt.JSON), nil
 	}); err != nil {
 		return response{}, err
@@ -199,7 +199,7 @@ func appendValues(ctx context.Context, c *call, values []collections.JSON) (coll
 		return span, err
 	}
 	p := preconditionFailed("", fmt.Sprintf("the log's next offset is %d, not %d", span.First, next))
-	p.Next, p.final = span.First, span.First > next || c.isStep() // A shorter log may still reach the offset.
+	p.Next, p.final = span.First, span.First > next || c.params.isStep() // A shorter log may still reach the offset.
 	return span, p
 }
 

@@ -165,33 +165,45 @@ func workerRoutes() []*route {
 	}
 }
 
-func (c *call) cursor() *collections.Cursor[collections.JSON] {
-	return handleOf[*jsonLog](c).Cursor(c.pathParams["cursor"])
+// consumerRef is the cursor or the worker group that a request addresses.
+type consumerRef struct {
+	log    *jsonLog
+	path   pathValues
+	params queryValues
+}
+
+// consumerOf returns the consumer in the path of a call to a log.
+func consumerOf(c *call) consumerRef {
+	return consumerRef{handleOf[*jsonLog](c), c.pathParams, c.params}
+}
+
+func (r consumerRef) cursor() *collections.Cursor[collections.JSON] {
+	return r.log.Cursor(r.path["cursor"])
 }
 
 // workers returns the worker group in the path, with the order that the request names.
-func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
-	if field := queryParam(c.params, orderByParam.name, ""); field != "" {
+func (r consumerRef) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
+	if field := queryParam(r.params, orderByParam.name, ""); field != "" {
 		opts = append(opts, collections.OrderBy(field))
 	}
-	if queryParam(c.params, stopParam.name, false) {
+	if queryParam(r.params, stopParam.name, false) {
 		opts = append(opts, collections.StopAtDeadLetter())
 	}
-	return handleOf[*jsonLog](c).Workers(c.pathParams["group"], opts...)
+	return r.log.Workers(r.path["group"], opts...)
 }
 
 // startingWorkers is like workers, for a request that may create the group at a position that it names.
-func (c *call) startingWorkers() (*collections.Workers[collections.JSON], error) {
-	start, err := c.params.logPosition(startParam.name, collections.Oldest())
+func (r consumerRef) startingWorkers() (*collections.Workers[collections.JSON], error) {
+	start, err := r.params.logPosition(startParam.name, collections.Oldest())
 	if err != nil {
 		return nil, err
 	}
-	return c.workers(collections.StartAt(start)), nil
+	return r.workers(collections.StartAt(start)), nil
 }
 
 // withExisting returns the context for a call that creates the consumer in the path, unless the request forbids that.
-func (c *call) withExisting(ctx context.Context) context.Context {
-	if queryParam(c.params, existingParam.name, false) {
+func (q queryValues) withExisting(ctx context.Context) context.Context {
+	if queryParam(q, existingParam.name, false) {
 		return clientopt.WithExistingConsumer(ctx)
 	}
 	return ctx
@@ -204,28 +216,28 @@ type consumer interface {
 }
 
 // consumer returns the cursor or the worker group in the path.
-func (c *call) consumer() consumer {
-	if _, ok := c.pathParams["cursor"]; ok {
-		return c.cursor()
+func (r consumerRef) consumer() consumer {
+	if _, ok := r.path["cursor"]; ok {
+		return r.cursor()
 	}
-	return c.workers()
+	return r.workers()
 }
 
 func seekConsumer(ctx context.Context, c *call) (response, error) {
 	to, err := parseLogPosition(seekParam.name, queryParam(c.params, seekParam.name, ""))
 	if err == nil {
-		err = c.consumer().Seek(ctx, to)
+		err = consumerOf(c).consumer().Seek(ctx, to)
 	}
 	return response{value: outcome{OK: true}}, err
 }
 
 func deleteConsumer(ctx context.Context, c *call) (response, error) {
-	ok, err := c.consumer().Delete(ctx)
+	ok, err := consumerOf(c).consumer().Delete(ctx)
 	return response{value: outcome{OK: ok}}, err
 }
 
 func showCursor(ctx context.Context, c *call) (response, error) {
-	info, err := c.logInfo(ctx)
+	info, err := c.collection.logInfo(ctx)
 	name := input.Text(c.pathParams["cursor"])
 	at := slices.IndexFunc(info.Cursors, func(x cursorInfo) bool { return x.Name == name })
 	switch {
@@ -238,9 +250,9 @@ func showCursor(ctx context.Context, c *call) (response, error) {
 }
 
 func acquireCursor(ctx context.Context, c *call) (response, error) {
-	cursor := c.cursor()
+	cursor := consumerOf(c).cursor()
 	var pinned []clientopt.Batch
-	lease, ok, err := cursor.AcquireLease(clientopt.CollectPinned(c.withExisting(ctx), &pinned), c.params.lease(), c.params.wait())
+	lease, ok, err := cursor.AcquireLease(clientopt.CollectPinned(c.params.withExisting(ctx), &pinned), c.params.lease(), c.params.wait())
 	switch {
 	case err != nil:
 		return response{}, err
@@ -253,11 +265,11 @@ func acquireCursor(ctx context.Context, c *call) (response, error) {
 }
 
 // cursorResponse returns the response to an operation on the lease in the path.
-func (c *call) cursorResponse(err error) (response, error) {
+func (v pathValues) cursorResponse(err error) (response, error) {
 	if !errors.Is(err, collections.ErrLost) {
 		return response{value: outcome{OK: true}}, err
 	}
-	return response{}, errorf(functions.Aborted, "the cursor is lost: lease %.40q was released or taken over, or the cursor was moved or deleted", c.pathParams["id"]).asFinal()
+	return response{}, errorf(functions.Aborted, "the cursor is lost: lease %.40q was released or taken over, or the cursor was moved or deleted", v["id"]).asFinal()
 }
 
 func commitCursor(ctx context.Context, c *call) (response, error) {
@@ -265,22 +277,22 @@ func commitCursor(ctx context.Context, c *call) (response, error) {
 	if !ok {
 		return response{}, invalidf("offset", "the parameter offset is missing")
 	}
-	return c.cursorResponse(c.cursor().CommitLease(ctx, collections.LeaseToken(c.pathParams["id"]), offset))
+	return c.pathParams.cursorResponse(consumerOf(c).cursor().CommitLease(ctx, collections.LeaseToken(c.pathParams["id"]), offset))
 }
 
 func extendCursor(ctx context.Context, c *call) (response, error) {
 	ctx = clientopt.WithExtendWait(ctx, c.params.wait())
-	return c.cursorResponse(c.cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.params.lease()))
+	return c.pathParams.cursorResponse(consumerOf(c).cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.params.lease()))
 }
 
 func releaseCursor(ctx context.Context, c *call) (response, error) {
-	return c.cursorResponse(c.cursor().ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
+	return c.pathParams.cursorResponse(consumerOf(c).cursor().ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
 }
 
-// workersInfo describes the worker group in the path. It fails if the group does not exist.
-func (c *call) workersInfo(ctx context.Context) (workersInfo, error) {
-	info, err := c.logInfo(ctx)
-	name := input.Text(c.pathParams["group"])
+// workersInfo describes a worker group of the log. It fails if the group does not exist.
+func (h *heldCollection) workersInfo(ctx context.Context, group string) (workersInfo, error) {
+	info, err := h.logInfo(ctx)
+	name := input.Text(group)
 	at := slices.IndexFunc(info.Workers, func(x workersInfo) bool { return x.Name == name })
 	switch {
 	case err != nil:
@@ -292,12 +304,12 @@ func (c *call) workersInfo(ctx context.Context) (workersInfo, error) {
 }
 
 func showWorkers(ctx context.Context, c *call) (response, error) {
-	info, err := c.workersInfo(ctx)
+	info, err := c.collection.workersInfo(ctx, c.pathParams["group"])
 	return response{value: info}, err
 }
 
 func getWorkersPolicy(ctx context.Context, c *call) (response, error) {
-	info, err := c.workersInfo(ctx)
+	info, err := c.collection.workersInfo(ctx, c.pathParams["group"])
 	return response{value: info.Policy}, err
 }
 
@@ -309,7 +321,7 @@ func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	w, err := c.startingWorkers()
+	w, err := consumerOf(c).startingWorkers()
 	if err != nil {
 		return response{}, err
 	}
@@ -317,12 +329,12 @@ func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
 }
 
 func takeItem(ctx context.Context, c *call) (response, error) {
-	w, err := c.startingWorkers()
+	w, err := consumerOf(c).startingWorkers()
 	if err != nil {
 		return response{}, err
 	}
 	more := false
-	j, ok, err := w.TakeLease(clientopt.WithMoreItems(c.withWorker(c.withExisting(ctx)), &more), c.params.lease(), c.params.wait())
+	j, ok, err := w.TakeLease(clientopt.WithMoreItems(withWorker(c.params.withExisting(ctx), c.http.Header), &more), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, err
 	}
@@ -341,14 +353,14 @@ func failItem(ctx context.Context, c *call) (response, error) {
 	if queryParam(c.params, "permanent", false) {
 		cause = collections.Permanent(cause)
 	}
-	_, token := c.jobID()
-	return c.jobResponse(c.workers().FailLease(ctx, token, cause))
+	_, token := c.pathParams.jobID()
+	return c.pathParams.jobResponse(consumerOf(c).workers().FailLease(ctx, token, cause))
 }
 
 func listFailedItems(ctx context.Context, c *call) (response, error) {
 	page, size := failedItems{Items: []failedItem{}}, 0
 	ctx = clientopt.WithListing(ctx, &clientopt.Listing{After: queryParam(c.params, "after", uint64(0))})
-	for f, err := range c.workers().FailedJobs(ctx) {
+	for f, err := range consumerOf(c).workers().FailedJobs(ctx) {
 		switch {
 		case err != nil:
 			return response{}, err
@@ -370,14 +382,14 @@ func countedResponse(n int, err error) (response, error) {
 func retryFailedItems(ctx context.Context, c *call) (response, error) {
 	offset, single := c.params["offset"].(uint64)
 	if !single {
-		return countedResponse(c.workers().RetryFailed(ctx))
+		return countedResponse(consumerOf(c).workers().RetryFailed(ctx))
 	}
-	if ok, err := c.workers().Retry(ctx, offset); !ok {
+	if ok, err := consumerOf(c).workers().Retry(ctx, offset); !ok {
 		return countedResponse(0, err)
 	}
 	return countedResponse(1, nil)
 }
 
 func purgeFailedItems(ctx context.Context, c *call) (response, error) {
-	return countedResponse(c.workers().PurgeFailed(ctx))
+	return countedResponse(consumerOf(c).workers().PurgeFailed(ctx))
 }

@@ -97,7 +97,8 @@ func serveTail(out http.ResponseWriter, c *call) error {
 func (c *call) startTail(ctx context.Context, from collections.Position) (start tailStart, err error) {
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout+c.allowance())
 	defer cancel()
-	if err := c.openCollection(ctx, logKind, c.pathParams["name"]); err != nil {
+	policy := c.quorumPolicy()
+	if err := c.openCollection(ctx, logKind, c.pathParams["name"], policy); err != nil {
 		return start, c.annotate(err, false)
 	}
 	if c.collection.largeValues.recent() { // The read below may fetch a large item.
@@ -108,7 +109,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 		defer memory.release()
 	}
 	stop := func() bool { return true }
-	if reachable := c.collection.reachable(); c.abortsWithoutQuorum() && reachable.Err() == nil {
+	if reachable := c.collection.reachable(); policy.aborts(c.collection.cachedCollection) && reachable.Err() == nil {
 		stop = context.AfterFunc(reachable, cancel)
 	}
 	l := handleOf[*jsonLog](c)

@@ -89,7 +89,7 @@ func listMap(ctx context.Context, c *call) (response, error) {
 	if c.params.hasAny(keysParam) {
 		return getEntries(ctx, c)
 	}
-	query, err := c.pageQuery()
+	query, err := c.collection.pageQuery(c.params)
 	if err != nil {
 		return response{}, err
 	}
@@ -139,21 +139,21 @@ func getEntries(ctx context.Context, c *call) (response, error) {
 }
 
 // pageQuery returns the page of a map or a set that the prefix, after and limit parameters select.
-func (c *call) pageQuery() (query collections.PageQuery[collections.JSON], err error) {
-	query.Limit = c.params.limit()
-	if c.collection.untyped() {
+func (h *heldCollection) pageQuery(q queryValues) (query collections.PageQuery[collections.JSON], err error) {
+	query.Limit = q.limit()
+	if h.untyped() {
 		return query, nil
 	}
-	if prefix := queryParam(c.params, "prefix", ""); prefix != "" {
-		text, err := c.collection.parsePrefix(prefix)
+	if prefix := queryParam(q, "prefix", ""); prefix != "" {
+		text, err := h.parsePrefix(prefix)
 		if err != nil {
 			return query, err
 		}
 		query.Prefix = &text
 	}
-	if after, ok := c.params["after"].(string); ok {
+	if after, ok := q["after"].(string); ok {
 		query.After = new(collections.JSON)
-		*query.After, err = parseKey(c.collection.types.Keys, after)
+		*query.After, err = parseKey(h.types.Keys, after)
 	}
 	return query, err
 }
@@ -177,7 +177,7 @@ func getHandler[H interface {
 		return response{}, err
 	}
 	v, ok, err := handleOf[H](c).Get(ctx, key)
-	if err := c.checkFound(key, ok, err); err != nil {
+	if err := c.collection.key.checkFound(key, ok, err); err != nil {
 		return response{}, err
 	}
 	return valueResponse(v), nil
@@ -189,9 +189,9 @@ func valueResponse(v collections.JSON) response {
 }
 
 // checkFound returns the error for the read of a key.
-func (c *call) checkFound(key collections.JSON, found bool, err error) error {
+func (k collectionKey) checkFound(key collections.JSON, found bool, err error) error {
 	if err == nil && !found {
-		return notFoundf(keyParam, "the %s %q has no %.80s", c.collection.key.kind, c.collection.key.name, key)
+		return notFoundf(keyParam, "the %s %q has no %.80s", k.kind, k.name, key)
 	}
 	return err
 }
@@ -204,7 +204,7 @@ func putEntry(ctx context.Context, c *call) (response, error) {
 	if queryParam(c.params, updateParam.name, false) {
 		return updateEntry(ctx, c, key, value)
 	}
-	m, opts := handleOf[*jsonMap](c), c.putOptions()
+	m, opts := handleOf[*jsonMap](c), c.params.putOptions()
 	return c.conditionalWrite(ctx, &writeOp{
 		key: key, reported: value, load: func() (collections.JSON, bool, error) { return m.Get(ctx, key) },
 		always:   func() (writeResult, error) { return m.Put(ctx, key, value, opts...) },
@@ -231,8 +231,8 @@ func (c *call) bodyValue(ctx context.Context) (collections.JSON, error) {
 	return c.body.as(c.collection.types.Values[0])
 }
 
-func (c *call) putOptions() []collections.PutOption {
-	if ttl := queryParam(c.params, "ttl", time.Duration(0)); ttl > 0 {
+func (q queryValues) putOptions() []collections.PutOption {
+	if ttl := queryParam(q, "ttl", time.Duration(0)); ttl > 0 {
 		return []collections.PutOption{collections.TTL(ttl)}
 	}
 	return nil
@@ -268,7 +268,7 @@ func addToEntry(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(handleOf[*jsonMap](c).Add(ctx, key, n, c.putOptions()...))
+	return writeResponse(handleOf[*jsonMap](c).Add(ctx, key, n, c.params.putOptions()...))
 }
 
 // getFromMap implements kind.get.

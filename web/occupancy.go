@@ -1,10 +1,13 @@
 package web
 
 import (
+	"net/http"
 	"sync"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/node"
+	nodememory "github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // requestClass is a class of requests with its own limit, so that requests that wait cannot displace those that they wait for.
@@ -23,23 +26,28 @@ var classNames = [requestClasses]string{"requests in flight", "function calls in
 // waits reports whether the requests of a class are idle for most of their time.
 func (k requestClass) waits() bool { return k == classLongPoll || k == classSubscriber }
 
-// class returns the class of a call that is not an event stream.
-func (c *call) class() requestClass {
-	isFunctionWorker := c.route.claims && c.route.kind == nil
-	canWait := c.route.claims || !c.route.writes()
+// class returns the class of a request that is not an event stream.
+func (r *route) class(q queryValues) requestClass {
+	isFunctionWorker := r.claims && r.kind == nil
+	canWait := r.claims || !r.writes()
 	switch {
-	case c.route.path == functionPath:
+	case r.path == functionPath:
 		return classFunctionCall
-	case isFunctionWorker, canWait && c.params.wait() > 0: // A function worker waits by default.
+	case isFunctionWorker, canWait && q.wait() > 0: // A function worker waits by default.
 		return classLongPoll
 	default:
 		return classOrdinary
 	}
 }
 
-// occupancy counts the requests in flight and their connections. The zero value is empty.
+// occupancy counts the requests in flight and their connections, and decides whether there is room for another. It is
+// safe for concurrent use.
 type occupancy struct {
-	mu       sync.Mutex
+	limits     *limits
+	net        *mosaik.Network
+	nodeMemory *nodememory.Budget // nil without a memory limit
+
+	mu       sync.Mutex // guards the following fields
 	requests [requestClasses]int
 	// connections counts the requests by remote address, because HTTP/2 requests share connections.
 	connections [requestClasses]map[string]int
@@ -66,18 +74,17 @@ func lessReserve(limit int) int {
 	return limit - min(reserve, limit/maxReserveDivisor)
 }
 
-// enter counts the call until leave is called. If the server has no room, it fails immediately and disables keep-alive where that
-// frees a connection for other clients.
-func (c *call) enter(class requestClass) error {
-	o := &c.occupancy
+// enter counts a request until leave is called. If the server has no room, it fails immediately and disables keep-alive
+// where that frees a connection for other clients.
+func (o *occupancy) enter(class requestClass, w http.ResponseWriter, r *http.Request) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if limit := c.limits.of(class); o.requests[class] >= limit {
+	if limit := o.limits.of(class); o.requests[class] >= limit {
 		return errorf(functions.ResourceExhausted, "too many %s: the limit is %d", classNames[class], limit)
 	}
-	if !c.hasMemoryLocked(class) || !c.hasConnectionLocked(class) {
-		if c.http.ProtoMajor < 2 {
-			c.w.Header().Set("Connection", "close")
+	if !o.hasMemoryLocked(class) || !o.hasConnectionLocked(class, r.RemoteAddr) {
+		if r.ProtoMajor < 2 {
+			w.Header().Set("Connection", "close")
 		}
 		return errorf(functions.ResourceExhausted, "too many %s: the server has %d; raise its file descriptor limit or its memory limit", classNames[class], o.requests[class])
 	}
@@ -85,29 +92,27 @@ func (c *call) enter(class requestClass) error {
 		o.connections[class] = make(map[string]int)
 	}
 	o.requests[class]++
-	o.connections[class][c.http.RemoteAddr]++
-	c.reportGrowthLocked()
+	o.connections[class][r.RemoteAddr]++
+	o.reportGrowthLocked()
 	return nil
 }
 
 // reportGrowthLocked makes the node measure its memory during a burst of new waiting clients. Workers that only alternate
 // between waiting and working do not count as growth.
-func (s *server) reportGrowthLocked() {
-	o := &s.occupancy
+func (o *occupancy) reportGrowthLocked() {
 	waiting := o.requests[classLongPoll] + o.requests[classSubscriber]
 	if waiting > o.reported {
-		s.nodeMemory.Add(4 * memoryPerWaiter) // The factor triggers the measurement well before the memory is full.
+		o.nodeMemory.Add(4 * memoryPerWaiter) // The factor triggers the measurement well before the memory is full.
 	}
-	o.reported = waiting + min(max(o.reported-waiting, 0), s.limits.minWaiting)
+	o.reported = waiting + min(max(o.reported-waiting, 0), o.limits.minWaiting)
 }
 
-// leave removes a call that enter has counted.
-func (c *call) leave(class requestClass) {
-	o := &c.occupancy
+// leave removes a request that enter has counted.
+func (o *occupancy) leave(class requestClass, r *http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.requests[class]--
-	if from := c.http.RemoteAddr; o.connections[class][from] > 1 {
+	if from := r.RemoteAddr; o.connections[class][from] > 1 {
 		o.connections[class][from]--
 	} else {
 		delete(o.connections[class], from)
@@ -115,27 +120,27 @@ func (c *call) leave(class requestClass) {
 }
 
 // hasMemoryLocked reports whether the memory limit allows another request of a class.
-func (c *call) hasMemoryLocked(class requestClass) bool {
+func (o *occupancy) hasMemoryLocked(class requestClass) bool {
 	if !class.waits() {
 		return true
 	}
-	n, limit := &c.occupancy.requests, c.limits.waiting
+	n, limit := &o.requests, o.limits.waiting
 	waiting := n[classLongPoll] + n[classSubscriber]
 	// Some are always admitted, because workers free memory.
-	if n[class] >= c.limits.minWaiting && node.Of(c.net).MemoryNearlyFull(int64(waiting)*c.limits.growth) {
+	if n[class] >= o.limits.minWaiting && node.Of(o.net).MemoryNearlyFull(int64(waiting)*o.limits.growth) {
 		return false
 	}
 	return n[class] < limit-limit/maxReserveDivisor && waiting < limit
 }
 
-// hasConnectionLocked reports whether the call may occupy its connection.
-func (c *call) hasConnectionLocked(class requestClass) bool {
-	used := &c.occupancy.connections
-	limit := min(c.limits.connections, node.Of(c.net).ConnectionsByMemory()-monitoringConnections)
+// hasConnectionLocked reports whether a request may occupy its connection.
+func (o *occupancy) hasConnectionLocked(class requestClass, remoteAddr string) bool {
+	used := &o.connections
+	limit := min(o.limits.connections, node.Of(o.net).ConnectionsByMemory()-monitoringConnections)
 	waiting, maxWaiting := len(used[classLongPoll])+len(used[classSubscriber]), lessReserve(limit)
 	fits := waiting+len(used[classOrdinary])+len(used[classFunctionCall]) < limit
 	if class.waits() {
 		fits = fits && waiting < maxWaiting && len(used[class]) < lessReserve(maxWaiting)
 	}
-	return fits || used[class][c.http.RemoteAddr] > 0
+	return fits || used[class][remoteAddr] > 0
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/discovery"
@@ -237,40 +238,53 @@ func (k paramKind) schema() object {
 	}
 }
 
+// typeFetcher fetches the types of up to maxTypedResources resources, describeConcurrency at a time.
+type typeFetcher struct {
+	remaining int           // number of resources that may still be fetched
+	slots     chan struct{} // semaphore
+	wg        sync.WaitGroup
+
+	mu    sync.Mutex // guards found
+	found []typedResource
+}
+
+// start calls fetch in a goroutine for each name. It skips the remaining names at the limit, or once ctx is done.
+func (f *typeFetcher) start(ctx context.Context, names []string, fetch func(name string) (typedResource, bool)) {
+	for _, name := range names {
+		f.remaining--
+		if f.remaining < 0 || ctx.Err() != nil {
+			return
+		}
+		f.slots <- struct{}{}
+		f.wg.Go(func() {
+			defer func() { <-f.slots }()
+			if t, ok := fetch(name); ok {
+				t.name = name
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				f.found = append(f.found, t)
+			}
+		})
+	}
+}
+
+// wait returns the results, sorted by name so that operation IDs are stable.
+func (f *typeFetcher) wait() []typedResource {
+	f.wg.Wait()
+	slices.SortFunc(f.found, func(a, b typedResource) int { return strings.Compare(a.name, b.name) })
+	return f.found
+}
+
 // collectTypes fetches the types of the network's functions, streams and collections. It omits resources whose types do
 // not arrive in time.
 func (c *call) collectTypes(ctx context.Context) []typedResource {
-	var (
-		wg        sync.WaitGroup
-		mu        sync.Mutex
-		out       []typedResource
-		remaining = maxTypedResources
-	)
-	slots := make(chan struct{}, describeConcurrency)
-	each := func(names []string, fetch func(name string) (typedResource, bool)) {
-		for _, name := range names {
-			remaining--
-			if remaining < 0 || ctx.Err() != nil {
-				return
-			}
-			slots <- struct{}{}
-			wg.Go(func() {
-				defer func() { <-slots }()
-				if t, ok := fetch(name); ok {
-					t.name = name
-					mu.Lock()
-					defer mu.Unlock()
-					out = append(out, t)
-				}
-			})
-		}
-	}
-	each(c.visible("function", c.advertised(functionsOf)), func(name string) (typedResource, bool) {
+	fetcher := &typeFetcher{remaining: maxTypedResources, slots: make(chan struct{}, describeConcurrency)}
+	fetcher.start(ctx, c.visible("function", c.advertised(functionsOf)), func(name string) (typedResource, bool) {
 		s, err := c.schemas.get(ctx, c, name)
 		return typedResource{path: "api/functions/{name}", request: schemaOf(s.RequestCodec, s.Request), response: schemaOf(s.AnswerCodec, s.Answer), streaming: s.Stream}, err == nil
 	})
-	producers := c.producersByStream()
-	each(c.visible("stream", c.advertised(streamsOf)), func(name string) (typedResource, bool) {
+	producers := producersByStream(c.net)
+	fetcher.start(ctx, c.visible("stream", c.advertised(streamsOf)), func(name string) (typedResource, bool) {
 		codecName, description, err := streams.SchemaOf(ctx, c.net, producers[name], name)
 		return typedResource{path: "api/streams/{name}", request: schemaOf(codecName, description)}, err == nil
 	})
@@ -291,7 +305,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 				return !slices.Contains(local, name) && !c.handles.has(collectionKey{k.Name, name})
 			})
 		}
-		each(c.visible(k.Name, names), func(name string) (typedResource, bool) {
+		fetcher.start(ctx, c.visible(k.Name, names), func(name string) (typedResource, bool) {
 			ctx, cancel := context.WithTimeout(ctx, describeTimeout+c.allowance())
 			defer cancel()
 			o, err := c.handles.get(ctx, k, name)
@@ -311,21 +325,18 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 			return typedResource{path: path, request: value, response: value}, true
 		})
 	}
-	wg.Wait()
-	// Keep operation IDs stable.
-	slices.SortFunc(out, func(a, b typedResource) int { return strings.Compare(a.name, b.name) })
-	return out
+	return fetcher.wait()
 }
 
 // producersByStream maps each stream name to one of its producers, preferring the local node.
-func (c *call) producersByStream() map[string]discovery.PeerID {
+func producersByStream(net *mosaik.Network) map[string]discovery.PeerID {
 	out := make(map[string]discovery.PeerID)
 	add := func(p discovery.PeerInfo) {
 		for _, name := range streamsOf(p) {
 			out[name] = p.ID()
 		}
 	}
-	catalog := c.net.Discovery().Catalog()
+	catalog := net.Discovery().Catalog()
 	for p := range catalog.Peers() {
 		add(p)
 	}

@@ -49,11 +49,14 @@ func isRecent(at *time.Time) bool { return at != nil && time.Since(*at) < largeV
 // maxPageEncoders is the number of pages that a server encodes at a time. Encoding briefly needs three times the memory of a page.
 const maxPageEncoders = 2
 
-// encodeResult is encodeBody for a successful response.
-func (c *call) encodeResult(v any) (status int, body *[]byte) {
-	if c.route.paged() {
-		c.pageEncoders <- struct{}{}
-		defer func() { <-c.pageEncoders }()
+// pageEncoders is a semaphore with maxPageEncoders slots.
+type pageEncoders chan struct{}
+
+// encode is encodeBody for a successful response. A page waits for a slot.
+func (e pageEncoders) encode(v any, isPage bool) (status int, body *[]byte) {
+	if isPage {
+		e <- struct{}{}
+		defer func() { <-e }()
 	}
 	return encodeBody(http.StatusOK, v)
 }

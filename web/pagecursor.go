@@ -16,16 +16,16 @@ type pageCursor struct {
 	token    string
 }
 
-// formatCursor returns the text of a cursor for the collection of the call.
-func (c *call) formatCursor(p pageCursor) string {
+// formatCursor returns the text of a cursor for the collection.
+func (k collectionKey) formatCursor(p pageCursor) string {
 	text := fmt.Sprint(p.position, ".", p.token)
-	sum := crc32.ChecksumIEEE(fmt.Append(nil, c.collection.key.kind, " ", c.collection.key.name, " ", text))
+	sum := crc32.ChecksumIEEE(fmt.Append(nil, k.kind, " ", k.name, " ", text))
 	return fmt.Sprintf("%s.%08x", text, sum)
 }
 
 // afterCursor returns the after parameter. given is false if it is missing or empty.
-func (c *call) afterCursor() (p pageCursor, given bool, err error) {
-	text := queryParam(c.params, "after", "")
+func (k collectionKey) afterCursor(q queryValues) (p pageCursor, given bool, err error) {
+	text := queryParam(q, "after", "")
 	if text == "" {
 		return p, false, nil
 	}
@@ -33,7 +33,7 @@ func (c *call) afterCursor() (p pageCursor, given bool, err error) {
 	position, err := strconv.ParseUint(number, 10, 31)
 	p.position = int(position)
 	p.token, _, _ = strings.Cut(rest, ".")
-	if err != nil || hasToken && text != c.formatCursor(p) {
+	if err != nil || hasToken && text != k.formatCursor(p) {
 		return p, false, invalidf("after", "after must be a non-negative integer, or a value from the previous page of this collection, not %.80q", text)
 	}
 	return p, true, nil

@@ -73,7 +73,7 @@ func queueRoutes() []*route {
 }
 
 func listQueue(ctx context.Context, c *call) (response, error) {
-	after, _, err := c.afterCursor()
+	after, _, err := c.collection.key.afterCursor(c.params)
 	if err != nil {
 		return response{}, err
 	}
@@ -103,7 +103,7 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 	if page.More {
 		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Resume)), page.Cursor)
 		next := pageCursor{after.position - query.Skip + page.Next, token}
-		out.Next, out.Cursor = strconv.Itoa(next.position), c.formatCursor(next)
+		out.Next, out.Cursor = strconv.Itoa(next.position), c.collection.key.formatCursor(next)
 	}
 	return response{value: out}, err
 }
@@ -134,11 +134,11 @@ type pushed struct {
 
 func pushNew(ctx context.Context, c *call) (response, error) {
 	key := rand.Text()
-	if c.isStep() {
-		key = c.stepKey
-	} else if c.keyed { // Every server must choose the same key.
+	if c.params.isStep() {
+		key = c.dedup.stepKey
+	} else if c.dedup.keyed { // Every server must choose the same key.
 		digest := digestOf(c)
-		sum := sha256.Sum256([]byte(string(digest[:]) + c.idempotencyKey))
+		sum := sha256.Sum256([]byte(string(digest[:]) + c.dedup.key))
 		key = base32.StdEncoding.EncodeToString(sum[:])[:len(key)]
 	}
 	res, err := pushInScope(ctx, c, key)
@@ -180,7 +180,7 @@ func (c *call) push(ctx context.Context, keyText string) (response, error) {
 	q, evict := handleOf[*jsonQueue](c), queryParam(c.params, evictParam.name, false)
 	uniqueFor, hasUniqueFor := c.params["unique_for"].(time.Duration)
 	if queryParam(c.params, "unique", hasUniqueFor) || uniqueFor > 0 {
-		if err := c.rejectConditions(); err != nil {
+		if err := rejectConditions(c.http.Header); err != nil {
 			return response{}, err
 		}
 		if evict {

@@ -38,7 +38,7 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	if node.Of(s.net).Draining() {
 		return errShuttingDown
 	}
-	if err := context.Cause(s.admitted()); err != nil {
+	if err := context.Cause(s.ticketGate.admitted()); err != nil {
 		return err
 	}
 	if s.lacksRevocationSource() {

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,16 +53,15 @@ var slotRoutes = map[string][]string{
 	"keyedlocks": {"release"},
 }
 
-// recordsSlot reports whether the collection records the slot of a call instead of its key.
-func (c *call) recordsSlot() bool {
-	h, r := c.http.Header, c.route
+// recordsSlot reports whether the collection records the slot of a request instead of its key.
+func (r *route) recordsSlot(h http.Header) bool {
 	return h.Get(idempotencyHeader) == inSlot && slices.Contains(slotRoutes[r.resource], r.segments[len(r.segments)-1]) &&
 		strongETag(h.Get("If-Match")) != "*" // Such a write needs another command after a conflict.
 }
 
 // serveInSlot calls the route handler with the slot of the call as the identity of its write.
 func (c *call) serveInSlot(ctx context.Context) (response, error) {
-	res, err := c.route.serve(writeid.WithSlot(ctx, parseSlotKey(c.idempotencyKey)), c)
+	res, err := c.route.serve(writeid.WithSlot(ctx, parseSlotKey(c.dedup.key)), c)
 	switch {
 	case errors.Is(err, writeid.ErrSlotReused), errors.Is(err, collections.ErrKeyReused):
 		return response{}, slotReused()

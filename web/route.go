@@ -86,22 +86,15 @@ type call struct {
 	w          http.ResponseWriter // nil if the call may outlive the HTTP request
 	sent       bool                // the route has written the response itself
 	route      *route
-	pathParams map[string]string // by name, unescaped
+	pathParams pathValues
 	params     queryValues
 	heartbeat  time.Duration // interval that the client has asked for; zero if it has not
 	body       requestBody
-
-	idempotencyKey string // empty if the call has none or ignores it
-	stepKey        string // the default key of a job that a step pushes
-	dedup          dedupMode
-	keyed          bool // the collection stores the idempotency key, or another identity of the write
-	final          bool // every repetition of the request gets the same response
+	dedup      deduplication
 
 	collection heldCollection // acquired by openCollection
 	stepSource heldCollection // the queue or the log of a step, during serveOnce
 	readMemory *reservation   // nil unless the call reads a page or may read a large value
-	waitEnd    time.Time      // when a call with a wait stops waiting for a quorum; zero for other calls
-	stale      bool           // reads may return stale data
 }
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.
@@ -111,9 +104,6 @@ func (c *call) repeatable() bool {
 
 // waits reports whether the call is a long poll or an event stream.
 func (c *call) waits() bool { return c.route.claims || c.route.stream != nil || c.params.wait() != 0 }
-
-// isStep reports whether the write is a step of a handler.
-func (c *call) isStep() bool { return c.params.hasAny(claimParam) }
 
 // timeoutParam is accepted by every route that can block.
 var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s, or more on a slow link, and the maximum is 5m."}

@@ -35,7 +35,7 @@ func indexRoutes(all []*route) []*route {
 const maxSegments = 8
 
 // findRoute returns the route that matches a request, and the values of its path parameters.
-func (s *server) findRoute(method, path string, query url.Values) (*route, map[string]string, error) {
+func (s *server) findRoute(method, path string, query url.Values) (*route, pathValues, error) {
 	segments := make([]string, 0, maxSegments)
 	for part := range strings.SplitSeq(path, "/") {
 		text, err := url.PathUnescape(part)
@@ -105,9 +105,12 @@ func (r *route) match(segments []string, hasKey bool) bool {
 	return len(segments) == 0 && keyUsed == hasKey
 }
 
+// pathValues holds the parameters in the path of a request by name, unescaped.
+type pathValues map[string]string
+
 // pathParams returns the path parameters of a request that matches r.
-func (r *route) pathParams(segments []string, query url.Values) map[string]string {
-	params := make(map[string]string)
+func (r *route) pathParams(segments []string, query url.Values) pathValues {
+	params := make(pathValues)
 	for _, want := range r.segments {
 		if want == keySegment {
 			params[keyParam] = query.Get(keyParam)

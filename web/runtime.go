@@ -70,7 +70,7 @@ func (s *server) openMetastore() (err error) {
 	} else if s.options.needsNodeRevocations() {
 		s.meta.RequireRevocations()
 	}
-	s.ticketed = s.options.ticketedCollections()
+	s.ticketGate = ticketGate{s.meta, s.options.ticketedCollections()}
 	s.routes = append(s.routes, indexRoutes(runtimeRoutes())...)
 	return nil
 }
@@ -124,17 +124,17 @@ func listDefinitions(ctx context.Context, c *call) (response, error) {
 	return response{value: collectionList{all}}, nil
 }
 
-// definitionKey returns the collection in the path, if the token grants the access.
-func (c *call) definitionKey(access scope.Access) (metastore.Key, error) {
-	key, err := metastore.ParseKey(c.pathParams["kind"], c.pathParams["name"])
+// definitionKey returns the collection in the path, if the scopes grant the access.
+func (v pathValues) definitionKey(scopes scope.Set, access scope.Access) (metastore.Key, error) {
+	key, err := metastore.ParseKey(v["kind"], v["name"])
 	if err != nil {
 		return key, metastoreProblem(err)
 	}
-	return key, requireAccess(scopesOf(c.http), access, key.Kind, key.Name)
+	return key, requireAccess(scopes, access, key.Kind, key.Name)
 }
 
 func getDefinition(ctx context.Context, c *call) (response, error) {
-	key, err := c.definitionKey(scope.Read)
+	key, err := c.pathParams.definitionKey(scopesOf(c.http), scope.Read)
 	if err != nil {
 		return response{}, err
 	}
@@ -145,7 +145,7 @@ func getDefinition(ctx context.Context, c *call) (response, error) {
 // changeDefinition returns the handler of a request whose body is a configuration.
 func changeDefinition(change func(*metastore.Store, context.Context, metastore.Key, metastore.Config) (metastore.Definition, error)) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
-		key, err := c.definitionKey(scope.Admin)
+		key, err := c.pathParams.definitionKey(scopesOf(c.http), scope.Admin)
 		var config metastore.Config
 		if err == nil {
 			err = c.body.decodeSettings(&config)
@@ -159,7 +159,7 @@ func changeDefinition(change func(*metastore.Store, context.Context, metastore.K
 }
 
 func deleteDefinition(ctx context.Context, c *call) (response, error) {
-	key, err := c.definitionKey(scope.Admin)
+	key, err := c.pathParams.definitionKey(scopesOf(c.http), scope.Admin)
 	if err != nil {
 		return response{}, err
 	}

@@ -58,7 +58,7 @@ func (c *call) checkScope() error {
 
 // checkAccess returns an error unless the scopes allow a request to r. A route that addresses no single resource needs
 // access to all resources, unless it filters its response or is in unscopedResources.
-func (r *route) checkAccess(scopes scope.Set, pathParams map[string]string) error {
+func (r *route) checkAccess(scopes scope.Set, pathParams pathValues) error {
 	access := scope.Read
 	if r.writes() {
 		access = scope.Write

@@ -222,7 +222,7 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 // serve writes the response to the call and returns its status.
 func (c *call) serve(query url.Values) (status int) {
 	w := c.w
-	err := c.checkTicket()
+	err := c.ticketGate.check(c.route, c.pathParams, c.http.URL)
 	if err == nil {
 		err = c.checkScope()
 	}
@@ -233,10 +233,10 @@ func (c *call) serve(query url.Values) (status int) {
 		err = c.parseHeartbeat()
 	}
 	if err == nil {
-		err = c.checkWriteHeaders()
+		err = c.route.checkWriteHeaders(c.http.Header)
 	}
 	if err == nil { // A rejected request must not cause spans.
-		c.continueTrace()
+		c.http = continueTrace(c.http, c.net)
 	}
 	if err == nil && c.waits() {
 		ctx, stop := c.whileAdmitted(c.http.Context())
@@ -256,7 +256,11 @@ func (c *call) serve(query url.Values) (status int) {
 		return c.respond(w, response{}, err, false)
 	}
 	c.extendWriteDeadline()
-	heartbeats := c.startHeartbeats()
+	var heartbeats *heartbeats
+	if c.heartbeat != 0 && !acceptsEvents(c.http) { // An event stream has its own heartbeats.
+		c.w = nil
+		heartbeats = startHeartbeats(w, c.heartbeat)
+	}
 	defer heartbeats.stop() // after a panic
 	defer func() {
 		if c.readMemory != nil {
@@ -288,12 +292,12 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 	case res.value == nil:
 		status = http.StatusNoContent
 	}
-	if c.final && !deferred {
+	if c.dedup.final && !deferred {
 		w.Header()[idempotencyHeader] = replicatedValue
 	}
 	switch {
 	case deferred:
-		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value, Replicated: c.final})
+		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value, Replicated: c.dedup.final})
 		free, _ := c.holdResponse(len(body), true)
 		defer free()
 		_ = writeSteadily(w, body, c.limits.writeTimeout) // Without this line, the client treats the response as lost.
@@ -312,7 +316,7 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 
 // writeValue writes a successful response that has a body, and returns its status.
 func (c *call) writeValue(w http.ResponseWriter, res response) int {
-	status, body := c.encodeResult(res.value)
+	status, body := c.pageEncoders.encode(res.value, c.route.paged())
 	defer recycle(body)
 	free, err := c.holdResponse(len(*body), c.route.writes() || c.readMemory != nil)
 	if c.readMemory != nil {
@@ -335,15 +339,15 @@ func (c *call) acquireSlots() (free func(), err error) {
 	if c.route.writes() && c.memory.usage(forResults) > c.memory.hardLimit() { // The response to a write cannot be dropped.
 		return nil, c.memory.errNoMemory()
 	}
-	class := c.class()
-	err = c.enter(class)
+	class := c.route.class(c.params)
+	err = c.occupancy.enter(class, c.w, c.http)
 	if err != nil {
 		return nil, err
 	}
 	select {
 	case c.requestSlots <- struct{}{}:
 	default:
-		c.leave(class)
+		c.occupancy.leave(class, c.http)
 		if c.acceptCtx.Err() != nil { // Drain holds the slots.
 			return nil, context.Cause(c.acceptCtx)
 		}
@@ -353,7 +357,7 @@ func (c *call) acquireSlots() (free func(), err error) {
 	releaseSlot := func() {
 		c.metrics.inFlight.Dec()
 		<-c.requestSlots
-		c.leave(class)
+		c.occupancy.leave(class, c.http)
 	}
 	if isSafeMethod(c.http.Method) {
 		return releaseSlot, nil

@@ -29,12 +29,12 @@ type server struct {
 	id           string // random value of the Mosaik-Server header; differs after a restart
 	metrics      *metrics
 	rateLimiters rateLimiters
-	meta         *metastore.Store       // nil without the option RuntimeCollections
-	ticketed     map[collectionKey]bool // see options.ticketedCollections
+	meta         *metastore.Store // nil without the option RuntimeCollections
+	ticketGate   ticketGate
 	tokens       tokenCache
 	requestSlots chan struct{} // has an element for each request that Drain waits for
 	occupancy    occupancy
-	pageEncoders chan struct{} // semaphore for encoding pages
+	pageEncoders pageEncoders
 	memory       budget
 	smallBodies  atomic.Int64       // bytes that count toward limits.buffers
 	nodeMemory   *nodememory.Budget // nil without a memory limit
@@ -47,9 +47,7 @@ type server struct {
 
 	acceptCtx     context.Context // child of baseCtx; canceled when the server accepts no more requests
 	stopAccepting context.CancelCauseFunc
-
-	lifetimesMu sync.Mutex
-	lifetimes   map[*http.Server]context.Context // see call.lifetime
+	shutdowns     shutdownContexts
 
 	handles       handleCache
 	producers     producerCache
@@ -69,9 +67,10 @@ func newServer(net *mosaik.Network) *server {
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
 	s.requestSlots = make(chan struct{}, s.limits.of(classOrdinary)+s.limits.of(classFunctionCall)+s.limits.of(classLongPoll))
+	s.occupancy.limits, s.occupancy.net = &s.limits, net
 	s.memory.limit = memoryBudget
-	s.pageEncoders = make(chan struct{}, maxPageEncoders)
-	s.lifetimes = make(map[*http.Server]context.Context)
+	s.pageEncoders = make(pageEncoders, maxPageEncoders)
+	s.shutdowns.byServer = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.acceptCtx, s.stopAccepting = context.WithCancelCause(s.baseCtx)
 	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s
@@ -123,14 +122,26 @@ func (c *call) lifetime() context.Context {
 	if !ok {
 		return c.acceptCtx
 	}
-	c.lifetimesMu.Lock()
-	defer c.lifetimesMu.Unlock()
-	if c.lifetimes[httpServer] == nil {
-		ctx, cancel := context.WithCancelCause(c.acceptCtx)
+	return c.shutdowns.of(c.acceptCtx, httpServer)
+}
+
+// shutdownContexts has one context for each http.Server, because a shutdown function cannot be unregistered. It is safe
+// for concurrent use.
+type shutdownContexts struct {
+	mu       sync.Mutex
+	byServer map[*http.Server]context.Context
+}
+
+// of returns a child of parent that is canceled when httpServer shuts down. All calls must pass the same parent.
+func (s *shutdownContexts) of(parent context.Context, httpServer *http.Server) context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byServer[httpServer] == nil {
+		ctx, cancel := context.WithCancelCause(parent)
 		httpServer.RegisterOnShutdown(func() { cancel(errShuttingDown) })
-		c.lifetimes[httpServer] = ctx
+		s.byServer[httpServer] = ctx
 	}
-	return c.lifetimes[httpServer]
+	return s.byServer[httpServer]
 }
 
 const sweepInterval = 10 * time.Second

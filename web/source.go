@@ -91,10 +91,10 @@ func (q queryValues) itemTime(p param) (time.Time, error) {
 
 // serveIdentified calls the route handler with the result of identifyWrite, and marks the response to a duplicate.
 func serveIdentified(ctx context.Context, c *call) (response, error) {
-	c.keyed = true
+	c.dedup.keyed = true
 	ctx, isDuplicate := collections.DetectDuplicate(ctx)
 	res, err := c.route.serve(ctx, c)
-	c.final = c.isStep() && (err == nil || toProblem(err).final)
+	c.dedup.final = c.params.isStep() && (err == nil || toProblem(err).final)
 	switch v := res.value.(type) {
 	case outcome:
 		v.Duplicate = isDuplicate()

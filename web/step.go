@@ -40,7 +40,7 @@ func getStableID(ctx context.Context, c *call) (response, error) {
 
 // attemptOf returns the attempt of the lease in the path of a call.
 func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
-	_, token := c.jobID()
+	_, token := c.pathParams.jobID()
 	d := clientopt.Delivery{Token: string(token)}
 	switch {
 	case c.pathParams["cursor"] != "":
@@ -61,8 +61,8 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	return clientopt.Steps(c.collection.Client).AttemptOf(ctx, d)
 }
 
-// identifyStep is identifyWrite for a step. It sets c.stepKey, and acquires c.stepSource. The client needs the access
-// with which it could extend the lease.
+// identifyStep is identifyWrite for a step. It sets c.dedup.stepKey, and acquires c.stepSource. The client needs the
+// access with which it could extend the lease.
 func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if !c.params.hasAny(stepParam) || c.params.hasAny(sourceParam, sequenceParam, previousParam) {
 		return nil, invalidf(claimParam.name, "the parameter claim requires step, and excludes source, sequence and previous")
@@ -72,13 +72,13 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 		return nil, invalidf(claimParam.name, "claim must be the path of a job or of the lease of a cursor, such as queues/NAME/jobs/ID")
 	}
 	source := &call{server: c.server, http: c.http, route: route, pathParams: pathParams, params: c.params}
-	if err := source.checkTicket(); err != nil {
+	if err := c.ticketGate.check(route, pathParams, c.http.URL); err != nil {
 		return nil, err
 	}
 	if err := source.checkScope(); err != nil {
 		return nil, err
 	}
-	err = source.openCollection(ctx, route.kind, pathParams["name"])
+	err = source.openCollection(ctx, route.kind, pathParams["name"], source.quorumPolicy())
 	c.stepSource = source.collection
 	if err != nil {
 		return nil, source.annotate(err, false)
@@ -89,16 +89,16 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	}
 	step := queryParam(c.params, stepParam.name, "")
 	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
-	ctx, c.stepKey, err = attempt.BindStep(fingerprint.With(ctx, 0), step)
+	ctx, c.dedup.stepKey, err = attempt.BindStep(fingerprint.With(ctx, 0), step)
 	return ctx, err
 }
 
 // withFirstValue corrects the result of a write that reports the request body, because the retry of a step may have another body.
 func withFirstValue(ctx context.Context, c *call, o writeResult, err error) (writeResult, error) {
-	if err != nil || !o.OK || !o.Duplicate || o.Value == "" || !c.isStep() {
+	if err != nil || !o.OK || !o.Duplicate || o.Value == "" || !c.params.isStep() {
 		return o, err
 	}
-	first, _, err := c.skipWrite(ctx)
+	first, _, err := c.dedup.skipWrite(ctx, &c.collection)
 	o.Value = first.Value
 	return o, err
 }
@@ -127,3 +127,6 @@ func updateEntry(ctx context.Context, c *call, key, value collections.JSON) (res
 	}
 	return writeResponse(o, err)
 }
+
+// isStep reports whether the write is a step of a handler.
+func (q queryValues) isStep() bool { return q.hasAny(claimParam) }

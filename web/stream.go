@@ -88,15 +88,15 @@ func (c *call) awaitStream(ctx context.Context, p *producer, name string) error 
 }
 
 // checkStreamExists returns an error if nothing but p uses the stream.
-func (c *call) checkStreamExists(p *producer, name string) error {
+func (s *server) checkStreamExists(p *producer, name string) error {
 	if p.wanted() {
 		return nil
 	}
-	for range c.net.Discovery().Catalog().WithStream(id.Of(name)) {
+	for range s.net.Discovery().Catalog().WithStream(id.Of(name)) {
 		return nil
 	}
-	others := slices.DeleteFunc(c.advertised(streamsOf), func(other string) bool { return other == name })
-	return c.missingName("stream", name, others)
+	others := slices.DeleteFunc(s.advertised(streamsOf), func(other string) bool { return other == name })
+	return s.missingName("stream", name, others)
 }
 
 // producerCache holds the producers through which clients publish. All requests for a stream share one producer.

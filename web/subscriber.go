@@ -84,7 +84,7 @@ func (s *subscriber) wake() { chans.Signal(s.wakeup) }
 
 // newSubscriber counts a call as a subscriber until end is called.
 func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func(), err error) {
-	err = c.enter(classSubscriber)
+	err = c.occupancy.enter(classSubscriber, c.w, c.http)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -99,7 +99,7 @@ func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func()
 		cancel()
 		c.metrics.subscribers.Dec()
 		c.subscribers.Add(-1)
-		c.leave(classSubscriber)
+		c.occupancy.leave(classSubscriber, c.http)
 	}, nil
 }
 

@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"net/url"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -33,65 +34,72 @@ func (o *options) ticketedCollections() map[collectionKey]bool {
 	return ticketed
 }
 
+// ticketGate decides which requests fail while the server's ticket is rejected. The zero value fails none.
+type ticketGate struct {
+	meta     *metastore.Store
+	ticketed map[collectionKey]bool // see options.ticketedCollections
+}
+
 // admitted returns a context that is canceled when the server's ticket is rejected.
-func (s *server) admitted() context.Context {
-	if s.meta == nil {
+func (g *ticketGate) admitted() context.Context {
+	if g.meta == nil {
 		return context.Background()
 	}
-	return s.meta.Admitted()
+	return g.meta.Admitted()
 }
 
-// ticketLifetime returns a context that is canceled when the call must fail because of the server's ticket.
-func (c *call) ticketLifetime() context.Context {
+// check returns an error if a request depends on the server's ticket, and that ticket is rejected.
+func (g *ticketGate) check(r *route, path pathValues, u *url.URL) error {
+	if g.admitted().Err() == nil {
+		return nil
+	}
+	return context.Cause(g.lifetime(r, path, u))
+}
+
+// lifetime returns a context that is canceled when a request must fail because of the server's ticket.
+func (g *ticketGate) lifetime(r *route, path pathValues, u *url.URL) context.Context {
 	switch {
-	case c.meta == nil || c.isDiagnostic():
+	case g.meta == nil || r.isDiagnostic(u):
 		return context.Background()
-	case len(c.ticketed) == 0 || c.needsTicket():
-		return c.meta.Admitted()
+	case len(g.ticketed) == 0 || g.needsTicket(r, path, u):
+		return g.meta.Admitted()
 	default:
-		return c.meta.MapAccessible()
+		return g.meta.MapAccessible()
 	}
 }
 
-// isDiagnostic reports whether the call reads the status, which shows why a ticket is rejected, or is the liveness check
-// api/about.
-func (c *call) isDiagnostic() bool {
-	if c.route.path == followPath {
-		return slices.Equal(c.http.URL.Query()["of"], []string{"status"})
+// isDiagnostic reports whether a request reads the status, which shows why a ticket is rejected, or is the liveness
+// check api/about.
+func (r *route) isDiagnostic(u *url.URL) bool {
+	if r.path == followPath {
+		return slices.Equal(u.Query()["of"], []string{"status"})
 	}
-	return c.route.resource == "status" || c.route.resource == "about"
+	return r.resource == "status" || r.resource == "about"
 }
 
-// needsTicket reports whether the call uses a collection that requires a ticket, or the shared state of the storage nodes.
-func (c *call) needsTicket() bool {
-	switch c.route.resource {
+// needsTicket reports whether a request uses a collection that requires a ticket, or the shared state of the storage
+// nodes.
+func (g *ticketGate) needsTicket(r *route, path pathValues, u *url.URL) bool {
+	switch r.resource {
 	case "backup", "collections", "tokens":
 		return true
 	case "follow":
-		return slices.ContainsFunc(c.http.URL.Query()["of"], func(path string) bool {
-			parts, err := splitSubscription(path)
-			return err == nil && len(parts) > 1 && c.isTicketed(parts[0], parts[1])
+		return slices.ContainsFunc(u.Query()["of"], func(subscription string) bool {
+			parts, err := splitSubscription(subscription)
+			return err == nil && len(parts) > 1 && g.isTicketed(parts[0], parts[1])
 		})
 	default:
-		return c.isTicketed(c.route.resource, c.pathParams["name"])
+		return g.isTicketed(r.resource, path["name"])
 	}
 }
 
-// isTicketed reports whether api/RESOURCE/NAME is in s.ticketed.
-func (s *server) isTicketed(resource, name string) bool {
+// isTicketed reports whether api/RESOURCE/NAME is in g.ticketed.
+func (g *ticketGate) isTicketed(resource, name string) bool {
 	kind, _ := scope.Kind(resource)
-	return s.ticketed[collectionKey{kind, input.Text(name)}]
+	return g.ticketed[collectionKey{kind, input.Text(name)}]
 }
 
-// checkTicket returns an error if the call depends on the server's ticket, and that ticket is rejected.
-func (c *call) checkTicket() error {
-	if c.admitted().Err() == nil {
-		return nil
-	}
-	return context.Cause(c.ticketLifetime())
-}
-
-// whileAdmitted returns a child of ctx that is canceled when checkTicket starts to fail.
+// whileAdmitted returns a child of ctx that is canceled when the call starts to fail [ticketGate.check].
 func (c *call) whileAdmitted(ctx context.Context) (context.Context, context.CancelFunc) {
-	return withLifetime(ctx, c.ticketLifetime())
+	return withLifetime(ctx, c.ticketGate.lifetime(c.route, c.pathParams, c.http.URL))
 }

@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -34,18 +35,20 @@ func traceContextOf(ctx context.Context) traceContext {
 // traceparentPattern captures the version, trace ID, span ID, flags and further fields of a traceparent header.
 var traceparentPattern = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
 
-// continueTrace makes the request's context continue the trace in its headers. The span of a middleware takes precedence.
-func (c *call) continueTrace() {
-	ctx, parent := c.http.Context(), parseTrace(c.http.Header)
+// continueTrace returns r with a context that continues the trace in its headers. The span of a middleware takes
+// precedence.
+func continueTrace(r *http.Request, net *mosaik.Network) *http.Request {
+	ctx, parent := r.Context(), parseTrace(r.Header)
 	switch {
 	case parent == nil || trace.SpanContextFromContext(ctx).IsValid():
-	case node.Of(c.net).Tracer == nil:
-		c.http = c.http.WithContext(tracing.Forward(ctx, parent))
+		return r
+	case node.Of(net).Tracer == nil:
+		return r.WithContext(tracing.Forward(ctx, parent))
 	default: // Other nodes get this node's span as their parent, and with it the decision of the program's sampler.
 		if baggage.FromContext(ctx).Len() > 0 {
 			parent.Baggage = "" // a client must not replace the baggage of a middleware
 		}
-		c.http = c.http.WithContext(parent.Context(ctx))
+		return r.WithContext(parent.Context(ctx))
 	}
 }
 

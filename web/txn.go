@@ -119,7 +119,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	if len(w.Add)+len(w.Put) > 0 || c.isStep() { // Only a map with types records which condition has failed.
+	if len(w.Add)+len(w.Put) > 0 || c.params.isStep() { // Only a map with types records which condition has failed.
 		if err := declareJSONValues(ctx, c); err != nil {
 			return response{}, err
 		}
@@ -141,7 +141,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 
 // declareJSONValues declares JSON values if the call's collection has no types.
 func declareJSONValues(ctx context.Context, c *call) error {
-	return c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+	return c.collection.declareTypes(ctx, c.net, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(c.route.kind.Name, clientopt.JSON), nil
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -26,15 +27,17 @@ const (
 
 // ensureTypes makes sure that the call's collection has types before a write; see inferTypes.
 func (c *call) ensureTypes(ctx context.Context) error {
-	return c.declareTypes(ctx, c.inferTypes)
+	return c.collection.declareTypes(ctx, c.net, func() (jsoncollection.ClientOpener, error) {
+		adds := strings.HasSuffix(c.route.path, "/add")
+		return c.body.inferTypes(c.collection.key.kind, adds, c.http.Header.Get(valuesHeader))
+	})
 }
 
 // declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
-// declareTimeout. It updates c.collection.types.
-func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
-	h := &c.collection
+// declareTimeout. It updates h.types.
+func (h *heldCollection) declareTypes(ctx context.Context, net *mosaik.Network, choose func() (jsoncollection.ClientOpener, error)) error {
 	for start := time.Now(); h.untyped(); {
-		if time.Since(start) < declareTimeout && c.seesPrograms() {
+		if time.Since(start) < declareTimeout && seesPrograms(net) {
 			if !backoff.Sleep(ctx, typesPollInterval) {
 				return context.Cause(ctx)
 			}
@@ -51,8 +54,8 @@ func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.C
 }
 
 // seesPrograms reports whether the network has other nodes than storage nodes, which declare no types.
-func (s *server) seesPrograms() bool {
-	catalog := s.net.Discovery().Catalog()
+func seesPrograms(net *mosaik.Network) bool {
+	catalog := net.Discovery().Catalog()
 	for p := range catalog.Peers() {
 		if !p.HasTag(metastore.NodeTag) {
 			return true
@@ -67,17 +70,16 @@ const valuesHeader = "Mosaik-Values"
 // inferTypes returns an opener that declares the types implied by the first write to a collection. The values are
 // strings if the body is not sent as JSON, unless the write is an increment. Otherwise a string or a number declares its
 // own type, and anything else declares JSON values, as valuesHeader does. A value that is rejected declares nothing.
-func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
-	kind, body := c.collection.key.kind, c.body.trimmed()
-	adds := strings.HasSuffix(c.route.path, "/add")
-	wanted := c.http.Header.Get(valuesHeader)
+// adds is set for an increment, and wanted is the value of valuesHeader.
+func (b *requestBody) inferTypes(kind string, adds bool, wanted string) (jsoncollection.ClientOpener, error) {
+	body := b.trimmed()
 	switch {
 	case wanted != "" && !strings.EqualFold(wanted, "json"):
 		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
-	case kind == setKind.Name, wanted == "" && !adds && (c.body.plain || c.body.binary || isString(body)):
+	case kind == setKind.Name, wanted == "" && !adds && (b.plain || b.binary || isString(body)):
 		return jsoncollection.TypedClient(kind, clientopt.Strings), nil
 	}
-	text, err := c.body.as(jsonvalue.Type)
+	text, err := b.as(jsonvalue.Type)
 	var value jsonvalue.Raw
 	if err == nil {
 		value, err = jsonvalue.Canonical(nil, []byte(text))
@@ -106,15 +108,15 @@ const stringTypeAdvice = ". The type was set by the first write or by a Go progr
 	"For numbers and objects, use a new collection and send the first write as application/json with the header Mosaik-Values: json"
 
 // rejectedByStringType reports whether a write failed because the collection's values are strings.
-func (c *call) rejectedByStringType(err error) bool {
-	if c.collection.types == nil {
+func (h *heldCollection) rejectedByStringType(b *requestBody, err error) bool {
+	if h.types == nil {
 		return false
 	}
-	body := c.body.trimmed()
-	other := errors.Is(err, codec.ErrValue) && !c.body.plain && !c.body.binary && json.Valid(body) && !isString(body)
+	body := b.trimmed()
+	other := errors.Is(err, codec.ErrValue) && !b.plain && !b.binary && json.Valid(body) && !isString(body)
 	if !other && !errors.Is(err, collections.ErrNotNumbers) {
 		return false
 	}
-	values := c.collection.types.Values
+	values := h.types.Values
 	return len(values) > 0 && jsoncollection.TypeDescription(values[0]) == "string"
 }

@@ -106,7 +106,6 @@ func parsePosition(at string) (resume, complete collections.Version) {
 // subscribeCollection subscribes to the collection named parts[0], or to the key or the prefix in the other parts.
 func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []string, at string) (*subscription, error) {
 	defer s.collection.release(&s.handles)
-	s.stale = s.heartbeat == 0 // Without heartbeats, an event stream stays open while the quorum is unreachable.
 	from, err := s.openForEvents(ctx, k, parts[0])
 	if err != nil {
 		return nil, s.annotate(err, false)
@@ -166,7 +165,9 @@ func (s *server) openWatch(k *kind, o *cachedCollection, keys selection, from co
 
 // openForEvents opens a collection, and returns a position from which a new source can watch it.
 func (s *subscriber) openForEvents(ctx context.Context, k *kind, name string) (from collections.Version, err error) {
-	if err := s.openCollection(ctx, k, name); err != nil {
+	policy := s.quorumPolicy()
+	policy.stale = s.heartbeat == 0 // Without heartbeats, an event stream stays open while the quorum is unreachable.
+	if err := s.openCollection(ctx, k, name, policy); err != nil {
 		return 0, err
 	}
 	ctx, _ = readContext(ctx, s.collection.cachedCollection)
