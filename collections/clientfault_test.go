@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -217,7 +217,7 @@ func TestClientWithoutQuorum(t *testing.T) {
 	})
 }
 
-var passive = clientopt.Passive[collections.Option]()
+var passive = bridge.Passive().(collections.Option)
 
 // A passive client repeats a write at another member, and the write takes effect once.
 func TestPassiveClientRepeatsWrite(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/traced"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // clientHandle provides the methods that are common to the clients of all kinds. It is embedded like a handle.
@@ -29,7 +28,7 @@ func clientHandleOf(cl *client.Client, leases jobqueue.Leaser) *clientHandle {
 	if leases != nil {
 		leases = traced.Leaser(cl.Collection, leases)
 	}
-	return &clientHandle{baseHandle{collectionadmin.NewHandle(&clientAdmin{core, leases}), traced.Collection(cl.Collection, cl)}, cl.Collection, core, leases}
+	return &clientHandle{baseHandle{&clientBackend{core, leases}, traced.Collection(cl.Collection, cl)}, cl.Collection, core, leases}
 }
 
 // openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.

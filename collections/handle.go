@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/member"
 	"github.com/mosaik-go/mosaik/collections/internal/traced"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // handle provides the methods that are common to all kinds of collections. The compiler generates wrappers of them for each
@@ -32,13 +31,13 @@ type handle struct {
 }
 
 func replicaHandle(c member.Handle, jobs jobqueue.Queue) *handle {
-	return &handle{baseHandle: baseHandle{collectionadmin.NewHandle(c), c}, core: c, local: c, jobs: jobs}
+	return &handle{baseHandle: baseHandle{c, c}, core: c, local: c, jobs: jobs}
 }
 
 // tracedHandle is replicaHandle for an open replica, whose calls have spans, unlike those within a transaction.
 func tracedHandle(m member.Opened) *handle {
 	core := traced.Collection(m.Base(), m)
-	return &handle{baseHandle: baseHandle{collectionadmin.NewHandle(m), core}, core: core, local: traced.Member(m.Base(), m)}
+	return &handle{baseHandle: baseHandle{m, core}, core: core, local: traced.Member(m.Base(), m)}
 }
 
 // openHandle opens a collection and wraps it in a handle.

@@ -98,7 +98,7 @@ type Source struct {
 
 // baseHandle provides the methods for sources, which all replicas and clients have, and the operations that are not public.
 type baseHandle struct {
-	adminHandle
+	backend any // a member.Handle or a *clientBackend; see backendOf
 	sources engine.SourceStore
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -188,7 +188,7 @@ func TestClientsAdoptJSONValues(t *testing.T) {
 		}
 		checkStored(t, m, `"n"`, `9223372036854775807`)
 
-		passive, err := collections.NewMapClient[text, text](net.Node(1), "fresh", clientopt.Passive[collections.Option]())
+		passive, err := collections.NewMapClient[text, text](net.Node(1), "fresh", bridge.Passive().(collections.Option))
 		checkNoError(t, err)
 		defer passive.Close()
 		fresh := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "fresh"))

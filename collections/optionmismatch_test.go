@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -45,6 +45,6 @@ func TestIgnoredOption(t *testing.T) {
 		opened(shared.Reader(node))
 		opened(shared.Client(node))
 		opened(collections.DefineLog[int]("shared", collections.ExpectMembers(1)).Client(node))
-		opened(collections.NewMapClient[int, int](node, "gateway", quota, clientopt.Passive[collections.Option]()))
+		opened(collections.NewMapClient[int, int](node, "gateway", quota, bridge.Passive().(collections.Option)))
 	})
 }

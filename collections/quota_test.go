@@ -14,6 +14,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -87,12 +88,12 @@ func TestQuotaOptionKeepsRunTimeChange(t *testing.T) {
 			time.Sleep(time.Minute)
 			return m
 		}
-		checkNoError(t, collectionadmin.Configure(t.Context(), open(1000), collectionadmin.Settings{Revision: 1}))
+		checkNoError(t, bridge.Replica(open(1000)).Configure(t.Context(), collectionadmin.Settings{Revision: 1}))
 		m := open(2000)
 		if got := m.Status().Quota; got != 2000 {
 			t.Errorf("after a change of the option, the quota is %d", got)
 		}
-		checkNoError(t, collectionadmin.Configure(t.Context(), m, collectionadmin.Settings{Revision: 2, Quota: new(int64(5000))}))
+		checkNoError(t, bridge.Replica(m).Configure(t.Context(), collectionadmin.Settings{Revision: 2, Quota: new(int64(5000))}))
 		if got := open(2000).Status().Quota; got != 5000 {
 			t.Errorf("after a change at run time and a restart, the quota is %d", got)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
@@ -344,7 +345,8 @@ func TestMergeGuard(t *testing.T) {
 				net.Isolate(0)
 				var allowed atomic.Bool
 				opts := [][]groups.Option{{groups.MergeRepropose()}, {groups.MergeRepropose()}}
-				opts[guarded] = append(opts[guarded], grouphistory.WithMergeGuard[groups.Option](allowed.Load))
+				guard := bridge.WithHistoryRules(grouphistory.Rules{MayMerge: allowed.Load}).(groups.Option)
+				opts[guarded] = append(opts[guarded], guard)
 				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
 				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {
 					within(t, time.Minute, "bootstrap", g.When().IsLeader)

@@ -10,9 +10,11 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -152,21 +154,26 @@ type options struct {
 	created        *access // set by CreatedWith; nil selects key and validators
 	codec          any     // a codec.Codec[C], or nil
 	merge          core.MergePolicy
-	resolve        any         // a func(Divergence[C]) []C, or nil
-	mayMerge       func() bool // see grouphistory.WithMergeGuard
-
-	deleted        func(wire.HistoryID) bool // see grouphistory.WithDeletedHistories
-	exists         bool                      // see grouphistory.WithExistingHistory
-	isNew          bool                      // see grouphistory.WithNewHistory
-	forkAfter      time.Duration             // set by AvailabilityFirst; zero means consistency first
-	waitForUpgrade bool                      // set by WaitForUpgrade
-	leaseError     time.Duration             // set by WithLeaseReads; zero disables lease reads
-	start          *Source                   // set by StartFrom; nil starts with an empty state
+	resolve        any                // a func(Divergence[C]) []C, or nil
+	history        grouphistory.Rules // set by bridge.WithHistoryRules
+	forkAfter      time.Duration      // set by AvailabilityFirst; zero means consistency first
+	waitForUpgrade bool               // set by WaitForUpgrade
+	leaseError     time.Duration      // set by WithLeaseReads; zero disables lease reads
+	start          *Source            // set by StartFrom; nil starts with an empty state
 
 	shared          core.Parts // shared settings that were set explicitly
 	local           []string   // names of the member-local options that were passed
 	defaultMaxBytes bool       // Retention.MaxBytes was not set
 	givenConsensus  Consensus  // as passed to WithConsensus, without defaults
+}
+
+// deletedHistories adapts the rule Deleted to the ids of histories. It returns nil if there is no such rule.
+func (o *options) deletedHistories() func(wire.HistoryID) bool {
+	deleted := o.history.Deleted
+	if deleted == nil {
+		return nil
+	}
+	return func(h wire.HistoryID) bool { return deleted(host.HistoryName(h)) }
 }
 
 // Option configures [Join]. The options for shared settings can also be passed to [Group.Configure].

@@ -17,7 +17,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 	"github.com/mosaik-go/mosaik/internal/node/restoring"
 )
 
@@ -143,19 +142,17 @@ func BackupIn(path, group string) Source {
 	return s
 }
 
-func init() { storerestore.Group = restoreGroup }
-
-// restoreGroup implements [storerestore.Group].
-func restoreGroup(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (storerestore.Info, error) {
+// restoreGroup implements bridge.RestoreGroup.
+func restoreGroup(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (rollback.Restored, error) {
 	const op = "groups: restore backup"
 	in, err := format.NewReader(format.Cancelable(ctx, r))
 	if err != nil {
-		return storerestore.Info{}, fmt.Errorf("%s: %w", op, err)
+		return rollback.Restored{}, fmt.Errorf("%s: %w", op, err)
 	}
 	group = cmp.Or(group, in.Header.Group)
 	txn, err := beginRestore(store, restoring.Groups{group: names.Clean(in.Header.Name)})
 	if err != nil {
-		return storerestore.Info{}, fmt.Errorf("%s: %w", op, err)
+		return rollback.Restored{}, fmt.Errorf("%s: %w", op, err)
 	}
 	var all []BackupInfo
 	err = txn.stage(ctx, group, in, r)
@@ -163,9 +160,9 @@ func restoreGroup(ctx context.Context, store logstore.Store, group id.ID, r io.R
 		all, err = txn.commit()
 	}
 	if err != nil {
-		return storerestore.Info{}, fmt.Errorf("%s: %w", op, errors.Join(err, txn.abort()))
+		return rollback.Restored{}, fmt.Errorf("%s: %w", op, errors.Join(err, txn.abort()))
 	}
-	return storerestore.Info{Group: all[0].Group, Index: uint64(all[0].Index), Taken: all[0].Taken}, nil
+	return rollback.Restored{Group: all[0].Group, Index: uint64(all[0].Index), Taken: all[0].Taken}, nil
 }
 
 // stagedRestore is a verified backup in a store that had no data of its group. It has no effect until it is committed.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 type writeResult = collections.Outcome[collections.JSON]
@@ -131,7 +131,7 @@ func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (write
 			break
 		}
 		// A conflict must not use up the idempotency key, because the next value may match too.
-		o, err := w.ifEqual(fingerprint.Tentative(ctx), old)
+		o, err := w.ifEqual(writeid.Tentative(ctx), old)
 		if err == nil && o.Duplicate && c.params.isStep() { // The first attempt may have replaced another value.
 			break
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
-	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // This file decides where an Idempotency-Key is stored: in the collection, where every server finds it, or in the
@@ -156,7 +156,7 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 	}
 	if c.dedup.keyed {
 		digest := digestOf(c)
-		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.dedup.key), c)
+		res, err := c.route.serve(collections.WithIdempotencyKey(writeid.WithFingerprint(ctx, binary.BigEndian.Uint64(digest[:])), c.dedup.key), c)
 		if c.dedup.mode != dedupPinned || !isUnsupported(err) {
 			return res, err
 		}
@@ -171,7 +171,7 @@ func (d *deduplication) skipWrite(ctx context.Context, h *heldCollection) (o wri
 	if !d.keyed {
 		return writeResult{Version: h.types.Version}, false, nil
 	}
-	first, err := clientopt.Skip(ctx, h.Client)
+	first, err := jsoncollection.BackendOf(h.Client).Skip(ctx)
 	return writeResult{Value: collections.JSON(first.Value), Version: collections.Version(first.Version), Evicted: first.Evicted}, first.Applied, err
 }
 

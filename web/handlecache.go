@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/input"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 // collectionKey identifies a collection.
@@ -174,7 +174,7 @@ func (c *cachedCollection) probeWhileOnline(ctx context.Context, failed func()) 
 // recentContact returns when the local replica was last in contact with the quorum, or zero if that is unknown or longer ago
 // than maxQuorumSilence. Unlike a read, it lets an idle group stay quiescent.
 func (c *cachedCollection) recentContact() time.Time {
-	silence, known := clientopt.QuorumSilence(c.Client)
+	silence, known := jsoncollection.BackendOf(c.Client).QuorumSilence()
 	if !known || silence > maxQuorumSilence {
 		return time.Time{}
 	}
@@ -191,7 +191,7 @@ func (c *cachedCollection) responds(ctx context.Context, contact time.Time) bool
 	if !contact.IsZero() {
 		timeout = max(time.Until(contact.Add(probeInterval+probeTimeout)), probeTimeout/2)
 	}
-	ctx, cancel := clientopt.WithProgressTimeout(ctx, c.Client, timeout+c.allowance())
+	ctx, cancel := jsoncollection.BackendOf(c.Client).WithProgressTimeout(ctx, timeout+c.allowance())
 	defer cancel()
 	_, err := c.Len(ctx)
 	return err == nil
@@ -223,7 +223,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
 			s := hc.server
-			if cached.Conn, cached.err = k.Connect(s.net, key.name, append(s.optionsFor(key), clientopt.Gateway[collections.Option]())...); cached.err != nil {
+			if cached.Conn, cached.err = k.Connect(s.net, key.name, append(s.optionsFor(key), bridge.Gateway().(collections.Option))...); cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			} else {
 				endPeriod := fresh.startPeriod(s.baseCtx)

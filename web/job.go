@@ -128,7 +128,7 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	}
 	out := jobOf(j, c.params.lease())
 	if c.dedup.mode == dedupRequired {
-		out.Ready = clientopt.Jobs[leasedJob](q).ReadyJobs()
+		out.Ready = jsoncollection.BackendOf(q).ReadyJobs()
 		// The idempotencyCache never has this response, so it cannot reach a later request. The margin of 1% covers a clock
 		// that runs faster than the client's.
 		waited := min(leaseStart.Sub(arrived), c.params.wait())

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
@@ -81,7 +82,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(withWorker(ctx, c.http.Header), batch)
+	result, err := jsoncollection.BackendOf(c.collection.Client).RunJobBatch(withWorker(ctx, c.http.Header), batch)
 	out := jobBatchResult{Jobs: []job{}, batchOutcome: batchOutcomeOf(result, extended)}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
@@ -99,7 +100,7 @@ func runItemBatch(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(withWorker(c.params.withExisting(ctx), c.http.Header), w, batch)
+	result, err := jsoncollection.BackendOf(c.collection.Client).RunItemBatch(withWorker(c.params.withExisting(ctx), c.http.Header), w, batch)
 	out := itemBatchResult{Jobs: []logJob{}, batchOutcome: batchOutcomeOf(result, extended), Trimmed: logProblem(result.Loss)}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))

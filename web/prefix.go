@@ -85,7 +85,7 @@ func (w *collectionWatch) changes(ctx context.Context, s selection, from collect
 	}
 	q := clientopt.KeyWatch{Key: string(s.key), Prefix: s.prefix != "", From: uint64(from), Follow: follow}
 	return func(yield func(change, error) bool) {
-		err := clientopt.WatchKeys(ctx, w.collection.Client, q, func(c collections.Change[collections.JSON, collections.JSON]) bool {
+		err := jsoncollection.BackendOf(w.collection.Client).WatchKeys(ctx, q, func(c collections.Change[collections.JSON, collections.JSON]) bool {
 			return yield(change{kind: c.Kind, key: c.Key, new: c.New, old: c.Old, version: c.Version, resume: c.Resume}, nil)
 		})
 		if err != nil && !follow {

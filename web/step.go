@@ -8,8 +8,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
-	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // This file serves collections.Step. The server keeps no state for a handler, so each write names the handler's lease.
@@ -58,7 +59,7 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return clientopt.Steps(c.collection.Client).AttemptOf(ctx, d)
+	return jsoncollection.BackendOf(c.collection.Client).AttemptOf(ctx, d)
 }
 
 // identifyStep is identifyWrite for a step. It sets c.dedup.stepKey, and acquires c.stepSource. The client needs the
@@ -88,8 +89,8 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 		return nil, err
 	}
 	step := queryParam(c.params, stepParam.name, "")
-	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
-	ctx, c.dedup.stepKey, err = attempt.BindStep(fingerprint.With(ctx, 0), step)
+	// A step ignores the fingerprint, but writeid.Tentative requires one.
+	ctx, c.dedup.stepKey, err = attempt.BindStep(writeid.WithFingerprint(ctx, 0), step)
 	return ctx, err
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 // A server whose own ticket is rejected learns of no writes and revocations that require the ticket, so it sends the
@@ -19,7 +19,7 @@ import (
 // ticket is not meant for specific collections.
 func (o *options) ticketedCollections() map[collectionKey]bool {
 	requiresTicket := func(opts []collections.Option) bool {
-		access, err := groupaccess.OfCollection(mapKind.Name, metastore.MapName, opts) // Any kind and name will do.
+		access, err := bridge.CollectionAccess(mapKind.Name, metastore.MapName, opts) // Any kind and name will do.
 		return err != nil || len(access.Validators) > 0
 	}
 	if requiresTicket(o.allCollections) {

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/input"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -213,7 +213,7 @@ func Collection(kind, name string, opts ...collections.Option) Option {
 		if jsoncollection.KindOf(kind) == nil {
 			return fmt.Errorf("web: Collection: unknown kind %q", kind)
 		}
-		if err := clientopt.CheckKind(kind, name, opts); err != nil {
+		if err := bridge.CheckKind(kind, name, opts); err != nil {
 			return fmt.Errorf("web: Collection: %w", err)
 		}
 		at := collectionKey{kind, name}

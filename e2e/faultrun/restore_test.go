@@ -15,7 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 func backupFile(dir string, group int) string {
@@ -87,7 +87,7 @@ func (c *cluster) restore(i int, dir string) error {
 			return err
 		}
 		defer f.Close()
-		if _, err := storerestore.Group(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
+		if _, err := bridge.RestoreGroup(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
 			return fmt.Errorf("restore the %s on node %d: %w", c.names[k], i, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // Handle is the untyped interface of a *Client; see engine.Handle.
@@ -112,7 +112,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		cmd := cl.Coder.Command(op)
 		cmd.Since, cmd.History, cmd.V3, cmd.Identity = x.Since, x.History, true, identity
 		switch matches := x.Found && cl.Types.Equals(x.Type, x.Row.Value.Data, string(expected)); {
-		case isStep && (matches || !fingerprint.IsTentative(ctx)):
+		case isStep && (matches || !writeid.IsTentative(ctx)):
 			identity.Echo = matches && op.Act == replica.Replace
 			if !matches {
 				cmd.Do = []replica.Op{replica.ListOp(replica.Peek, r.Index, "")}
@@ -123,7 +123,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 					engine.NoteDuplicate(ctx, identity)
 					return engine.Outcome{OK: err == nil, Version: x.Version, Duplicate: err == nil}, err
 				}
-			} else if identity != nil && !fingerprint.IsTentative(ctx) { // the repetitions must not write either, unless an earlier attempt has written
+			} else if identity != nil && !writeid.IsTentative(ctx) { // the repetitions must not write either, unless an earlier attempt has written
 				res, version, err := cl.Apply(ctx, replica.Command{Identity: identity})
 				if err != nil || res.OK {
 					return engine.OutcomeOf(res, version), err

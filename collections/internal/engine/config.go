@@ -23,8 +23,8 @@ type Config struct {
 	JSONValues  bool             // see JSONValues
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket
-	Passive     bool             // see clientopt.Passive
-	Gateway     bool             // see clientopt.Gateway
+	Passive     bool             // see bridge.Passive
+	Gateway     bool             // see bridge.Gateway
 	Retention   RetentionOptions // see KeepBytes and InitialRetention
 	Groups      []groups.Option
 	RawName     string // name before normalization

@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
-	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
@@ -42,7 +41,7 @@ type WriteID struct {
 	input Input
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
-	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
+	// tentative sets replica.Identity.Tentative; see writeid.Tentative.
 	tentative bool
 }
 
@@ -86,9 +85,9 @@ func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 	if id == nil || err != nil {
 		return nil, err
 	}
-	if hash, ok := fingerprint.From(ctx); ok {
+	if hash, ok := writeid.Fingerprint(ctx); ok {
 		id = new(*id)
-		id.fingerprint, id.tentative = &hash, fingerprint.IsTentative(ctx)
+		id.fingerprint, id.tentative = &hash, writeid.IsTentative(ctx)
 	}
 	return id, nil
 }

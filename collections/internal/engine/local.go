@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -48,7 +49,7 @@ func (i *Local) init(net *mosaik.Network, k Kind, o *Config) error {
 	if net == nil {
 		return fmt.Errorf("collections: %s %q: the network is nil", k.Name, o.Name)
 	}
-	access, err := groupaccess.Of(o.Key, k.Signature(), o.Groups)
+	access, err := bridge.GroupAccess(o.Key, k.Signature(), o.Groups)
 	if err != nil {
 		return fmt.Errorf("collections: %s %q: %w", k.Name, o.Name, err)
 	}

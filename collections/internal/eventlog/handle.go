@@ -53,7 +53,7 @@ type Cursor interface {
 type Workers interface {
 	Take(ctx context.Context, lease time.Duration) (jobqueue.Job, *RawItem, error)
 	TakeLease(ctx context.Context, lease, wait time.Duration, decode func(*RawItem) error) (token string, _ *JobItem, err error)
-	// RunBatch implements clientopt.ItemBatcher. sender must belong to the client of the log.
+	// RunBatch serves jsoncollection.Backend.RunItemBatch. sender must belong to the client of the log.
 	RunBatch(ctx context.Context, sender jobqueue.BatchSender, b clientopt.JobBatch, accept AcceptFunc) (BatchResult, error)
 	RunPool(context.Context, jobqueue.Pool, jobqueue.TakeFunc) error
 	FailedJobs(ctx context.Context, yield func(*JobItem) bool) error

@@ -68,12 +68,13 @@ type Job interface {
 type Leaser interface {
 	// TakeLease claims one job. It returns false if no job is ready within wait.
 	TakeLease(ctx context.Context, lease, wait time.Duration, accept AcceptFunc) (bool, error)
-	// RunBatch and ReadyCount implement clientopt.JobBatcher.
+	// RunBatch and ReadyCount serve RunJobBatch and ReadyJobs of jsoncollection.Backend.
 	RunBatch(context.Context, clientopt.JobBatch, AcceptFunc) (done []clientopt.CompletionState, ready int, err error)
 	ReadyCount() int
 	// Only the following parts also apply to a log.
 	BatchSender
-	clientopt.StepSource
+	// AttemptOf implements jsoncollection.Backend.
+	AttemptOf(context.Context, clientopt.Delivery) (clientopt.Attempt, error)
 }
 
 // AcceptFunc receives a job that was claimed for the bearer of a token. It returns false if it cannot decode the entry.

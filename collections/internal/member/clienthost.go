@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
@@ -162,7 +163,7 @@ func (h *clientHost) run() {
 			limit = backoff.Coalesce(announceInterval)
 		}
 		ctx, cancel := context.WithTimeout(h.owner.Lifetime.Context, limit)
-		err := grouphealth.AwaitChange[groups.Option](ctx, h.owner.group, announced.Online, announced.Lagging())
+		err := bridge.AwaitHealthChange(ctx, h.owner.group, announced.Online, announced.Lagging())
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return
@@ -205,7 +206,7 @@ func (h *clientHost) Delay() grouphealth.Delay { return h.owner.Delay() }
 
 // QuorumSilence implements client.HostedReplica.
 func (h *clientHost) QuorumSilence() (time.Duration, bool) {
-	return grouphealth.QuorumSilence[groups.Option](h.owner.group)
+	return bridge.QuorumSilence(h.owner.group)
 }
 
 // serve implements remote.Handler.

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 // A handoff brings a push to an early claim on another member. The claim never leaves the member of its client, because only
@@ -92,7 +92,7 @@ func (c *member) handOff(push *replica.Command) bool {
 	if push.Do[0].Act == replica.Push && c.Schema().Capacity > 0 { // the recorded result would lack the evicted key
 		return false
 	}
-	willFail := grouphealth.IsFull[groups.Option](c.group) || c.group.When().Online(noWait) != nil
+	willFail := bridge.GroupIsFull(c.group) || c.group.When().Online(noWait) != nil
 	if willFail { // After a handoff, the failure would have an unknown outcome.
 		return false
 	}

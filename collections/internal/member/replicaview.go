@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
@@ -89,11 +89,11 @@ func (c *replicaView) Strong(ctx context.Context) error {
 
 func (c *replicaView) Now() int64 { return c.group.Time().UnixNano() }
 
-func (c *replicaView) Delay() grouphealth.Delay { return grouphealth.DelayOf[groups.Option](c.group) }
+func (c *replicaView) Delay() grouphealth.Delay { return bridge.GroupDelay(c.group) }
 
 // Denials implements collectionadmin.Replica.
 func (c *replicaView) Denials() map[groups.PeerID]string {
-	return groupaccess.Denials[groups.Option](c.group)
+	return bridge.GroupDenials(c.group)
 }
 
 func (c *replicaView) Sleep(ctx context.Context, d time.Duration) bool {

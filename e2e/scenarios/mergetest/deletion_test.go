@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
@@ -16,7 +17,8 @@ func (l *lab) recreate(hosts ...*host) {
 	for _, h := range hosts {
 		h.dir = l.TempDir()
 	}
-	l.use(grouphistory.WithDeletedHistories[groups.Option](func(history string) bool { return history == deleted }))
+	rules := grouphistory.Rules{Deleted: func(history string) bool { return history == deleted }}
+	l.use(bridge.WithHistoryRules(rules).(groups.Option))
 	l.use(groups.BootstrapAlone()) // a peer is unreachable
 	l.start(hosts...)
 	l.introduce(hosts)

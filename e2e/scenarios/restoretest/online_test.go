@@ -21,8 +21,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -283,7 +283,7 @@ func (l *onlineLab) startOn(node int, scratch logstore.Store, adjust ...func(*me
 		Key: onlineKey, Scratch: scratch, Timeout: 30 * time.Second,
 		Waiting: func(text string) { r.waited = append(r.waited, text) },
 		Load: func(group id.ID) error {
-			_, err := storerestore.Group(ctx, scratch, group, rollback.Reader{Reader: bytes.NewReader(l.saved.Bytes())})
+			_, err := bridge.RestoreGroup(ctx, scratch, group, rollback.Reader{Reader: bytes.NewReader(l.saved.Bytes())})
 			return err
 		},
 	}

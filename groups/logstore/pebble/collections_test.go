@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -91,7 +91,7 @@ func TestWatchAfterRestore(t *testing.T) {
 		watcher.update(t, m)
 		net.Close(0)
 
-		if _, err := storerestore.Group(t.Context(), fresh, id.ID{}, &backup); err != nil {
+		if _, err := bridge.RestoreGroup(t.Context(), fresh, id.ID{}, &backup); err != nil {
 			t.Fatal(err)
 		}
 		net.Restart(0)

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -245,7 +245,7 @@ func TestBackupOfParts(t *testing.T) {
 			}
 			fs := vfs.NewMem()
 			target := open(t, "store", pebble.WithFS(fs))
-			if _, err := storerestore.Group(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
+			if _, err := bridge.RestoreGroup(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
 				t.Fatal(err)
 			}
 			closeAll(t, target)

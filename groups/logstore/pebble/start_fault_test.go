@@ -22,7 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
@@ -225,7 +225,7 @@ func TestEachFileOperationOfStartFromBackupFails(t *testing.T) {
 	}
 	restored := vfs.NewCrashableMem()
 	s := open(t, "store", pebble.WithFS(restored))
-	if _, err := storerestore.Group(t.Context(), s, group, &backup); err != nil {
+	if _, err := bridge.RestoreGroup(t.Context(), s, group, &backup); err != nil {
 		t.Fatal(err)
 	}
 	closeAll(t, s)

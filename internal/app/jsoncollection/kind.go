@@ -6,7 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 // Kind describes one kind of collection, and opens its JSON handles.
@@ -65,7 +65,7 @@ const (
 func observing(open Opener) Opener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
 		opts = append([]collections.Option{collections.LeaseTime(DefaultLease + LeaseMargin)}, opts...)
-		if !clientopt.NeedsReplica(opts) {
+		if !bridge.NeedsReplica(opts) {
 			opts = append([]collections.Option{collections.Observer()}, opts...)
 		}
 		return open(net, name, opts...)

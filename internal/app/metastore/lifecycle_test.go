@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
@@ -159,7 +160,7 @@ func TestProgramKeepsDeletedCollectionOpen(t *testing.T) {
 		must(client.Put(c.ctx, "new", 0))(t)
 		must(m.Put(first, "new", 1))(t) // the sequence numbers start again
 		// A node that was frozen during the deletion clears the collection only now.
-		if err := collectionadmin.Configure(c.ctx, m, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {
+		if err := bridge.Replica(m).Configure(c.ctx, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {
 			t.Errorf("got %v and the quota %d", err, m.Status().Quota)
 		}
 		c.wantOnly("prices", "new", 0, 1, 2)

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -192,8 +192,8 @@ func (s *Store) awaitPeers(ctx context.Context, version collections.Version, don
 
 // groupOf returns the id of a collection's group.
 func (s *Store) groupOf(key Key) id.ID {
-	group, _ := collectionadmin.GroupID(key.Kind, key.Name, s.opts.Access) // Open has checked the options
-	return group
+	access, _ := bridge.CollectionAccess(key.Kind, key.Name, s.opts.Access) // Open has checked the options
+	return access.Group
 }
 
 // replicated returns the collections that storage nodes with the same access options replicate. It waits up to readTimeout

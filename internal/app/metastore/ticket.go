@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/node/admission"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -95,7 +95,7 @@ func (s *Store) ticketRejection(own string) string {
 	var group groups.Status
 	var denials map[id.PeerID]string
 	if records := s.view.Load().records; records != nil {
-		denials = collectionadmin.Backend[collectionadmin.Replica](records).Denials()
+		denials = bridge.Replica(records).Denials()
 		if own == "" && len(denials) == 0 {
 			return ""
 		}

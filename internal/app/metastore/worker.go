@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
@@ -138,7 +139,7 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	}
 	if !w.restorerSeen.IsZero() {
 		w.restorerSeen = time.Time{}
-		collectionadmin.ServeClients(w.replica, true)
+		bridge.Replica(w.replica).ServeClients(true)
 	}
 	if r.Applied < r.Revision {
 		return true, w.apply(ctx, &r)
@@ -212,17 +213,17 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 		}
 	}
 	meta := w.records.Status().Group
-	opts := append(slices.Clone(s.opts.Access), collections.Voter(),
-		collections.WithGroup(grouphistory.WithMergeGuard[groups.Option](w.mayMerge), grouphistory.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
-	if first && r.State == stateActive && w.keeper.config.EpochFile != "" && !mayBeOmitted(&meta) {
-		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
-		opts = append(opts, collections.WithGroup(grouphistory.WithExistingHistory[groups.Option]()))
-	}
 	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
 	created := votes && !r.Adopted && r.Applied < r.Epoch
-	if created { // the quorums of the map's voters intersect, so they bootstrap only one history
-		opts = append(opts, collections.WithGroup(grouphistory.WithNewHistory[groups.Option]()))
-	}
+	history := bridge.WithHistoryRules(grouphistory.Rules{
+		MayMerge: w.mayMerge,
+		Deleted:  w.isDeletedHistory,
+		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
+		Exists: first && r.State == stateActive && w.keeper.config.EpochFile != "" && !mayBeOmitted(&meta),
+		// The quorums of the map's voters intersect, so they bootstrap only one history.
+		Created: created,
+	}).(groups.Option)
+	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.WithGroup(history))
 	// That the map has a single voter does not let any other node bootstrap the collection alone.
 	if created || s.opts.Members > 0 || meta.Voters > 1 {
 		opts = append(opts, collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)))
@@ -243,7 +244,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	w.restorerSeen = time.Time{}
 	if staged {
 		w.restorerSeen = time.Now()
-		collectionadmin.ServeClients(replica, false)
+		bridge.Replica(replica).ServeClients(false)
 	}
 	w.set(replica, w.joined)
 	w.tasks.Go(func() { watchFailure(lifetime, w.key, replica, w.fail) })
@@ -281,7 +282,7 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if r.PolicyChanged {
 		settings.Policy = new(collectionadmin.JobPolicy(r.Config.Policy.JobPolicy()))
 	}
-	if err := collectionadmin.Configure(ctx, w.replica, settings); err != nil {
+	if err := bridge.Replica(w.replica).Configure(ctx, settings); err != nil {
 		return err
 	}
 	values := r.Config.Values

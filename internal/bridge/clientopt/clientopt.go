@@ -1,51 +1,12 @@
-// Package clientopt holds the options and operations of the clients of collections that are not public.
-//
-// The type parameter O of its functions is collections.Option. They use it to reach the methods of the unexported type that an
-// Option modifies, so that package collections exports nothing for them. Go infers the other type parameters.
+// Package clientopt declares the private options of calls on the clients of collections, which are context values, and
+// the arguments and results of their private operations.
 package clientopt
 
 import (
 	"context"
 	"errors"
-	"io"
 	"time"
-
-	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
-
-// Passive returns an option for the clients of the command and of HTTP servers. At a local replica, such a client deduplicates a
-// write only if the caller gives it an identity. A passive handle ignores options for other kinds and roles, because its opener passes
-// the same options to all.
-func Passive[O ~func(P) error, P interface{ SetPassive() }]() O {
-	return func(options P) error {
-		options.SetPassive()
-		return nil
-	}
-}
-
-// Gateway returns an option for a client that writes on behalf of unrelated callers. It does not report
-// collections.ErrWritesLost, which would reach an arbitrary caller.
-func Gateway[O ~func(P) error, P interface{ SetGateway() }]() O {
-	return func(options P) error {
-		options.SetGateway()
-		return nil
-	}
-}
-
-// NeedsReplica reports whether opts has an option that only a replica applies to the collection: Voter or Quota.
-func NeedsReplica[O ~func(P) error, P interface{ NeedsReplica([]O) bool }](opts []O) bool {
-	var options P
-	return options.NeedsReplica(opts)
-}
-
-// CheckKind returns an error if one of the options is invalid, or does not apply to a kind of collection.
-func CheckKind[O ~func(P) error, P interface {
-	CheckKind(kind, name string, opts []O) error
-}](kind, name string, opts []O) error {
-	var options P
-	return options.CheckKind(kind, name, opts)
-}
 
 type extendWaitKey struct{}
 
@@ -148,7 +109,7 @@ func WithEphemeralExport(ctx context.Context) context.Context {
 // IsEphemeralExport reports whether ctx is from [WithEphemeralExport].
 func IsEphemeralExport(ctx context.Context) bool { return ctx.Value(ephemeralExportKey{}) != nil }
 
-// Values is the type of the values that [OpenTyped] declares.
+// Values is the type of the values that bridge.OpenTyped declares.
 type Values int
 
 // The types are string, int64, float64 and any.
@@ -159,49 +120,15 @@ const (
 	JSON
 )
 
-// OpenTyped opens a client that has string keys, int priorities and the given values, and only the methods that the clients of
-// all kinds share. It declares these types without instantiating a generic client. kind is named as in collections.Status.
-func OpenTyped[O ~func(P) error, P interface {
-	OpenTyped(net *mosaik.Network, kind, name string, values Values, opts []O) (io.Closer, error)
-}](net *mosaik.Network, kind, name string, values Values, opts []O) (io.Closer, error) {
-	var options P
-	return options.OpenTyped(net, kind, name, values, opts)
+// KeyWatch selects the changes of a map for jsoncollection.Backend.WatchKeys.
+type KeyWatch struct {
+	Key    string // JSON
+	Prefix bool   // Key is a prefix
+	From   uint64 // position to resume from
+	Follow bool   // wait for further changes
 }
 
-// ProgressTimer is the backend of a client.
-type ProgressTimer interface {
-	WithProgressTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
-}
-
-// WithProgressTimeout returns a context that is canceled after d, or later if the client's quorum is too distant for d. The
-// time during which the collection's data advances on a slow link does not count.
-func WithProgressTimeout(ctx context.Context, client any, d time.Duration) (context.Context, context.CancelFunc) {
-	return collectionadmin.Backend[ProgressTimer](client).WithProgressTimeout(ctx, d)
-}
-
-// QuorumObserver is the backend of a client.
-type QuorumObserver interface {
-	QuorumSilence() (_ time.Duration, known bool)
-}
-
-// QuorumSilence returns the result of grouphealth.QuorumSilence for the replica that a client uses. known is false if that
-// replica is on another node.
-func QuorumSilence(client any) (_ time.Duration, known bool) {
-	return collectionadmin.Backend[QuorumObserver](client).QuorumSilence()
-}
-
-// Skipper is the backend of a client.
-type Skipper interface {
-	Skip(context.Context) (Outcome, error)
-}
-
-// Skip uses up the idempotency key of ctx for a write that has no effect, on a client with JSON values. If an earlier
-// write with that key was applied, Skip returns its outcome instead.
-func Skip(ctx context.Context, client any) (Outcome, error) {
-	return collectionadmin.Backend[Skipper](client).Skip(ctx)
-}
-
-// Outcome is the result of [Skip].
+// Outcome is the result of jsoncollection.Backend.Skip.
 type Outcome struct {
 	// Applied reports whether an earlier write was applied. Value is then the JSON of the value that it replaced or removed.
 	Applied bool

@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"time"
-
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // JobBatch completes and claims jobs of a queue or of a worker group with one write. It can be repeated at any member.
@@ -47,26 +45,6 @@ type JobBatchResult[J any] struct {
 	Ready int
 	// Loss is a collections.TrimmedError if a worker group has lost items, and nil otherwise.
 	Loss error
-}
-
-// JobBatcher is the backend of a queue's client.
-type JobBatcher[J any] interface {
-	RunJobBatch(context.Context, JobBatch) (JobBatchResult[J], error)
-	// ReadyJobs returns the number of ready jobs after the latest call of TakeLease, up to a limit.
-	ReadyJobs() int
-}
-
-// Jobs returns the backend of a queue's client with JSON values.
-func Jobs[J any](client any) JobBatcher[J] { return collectionadmin.Backend[JobBatcher[J]](client) }
-
-// ItemBatcher is the backend of a log's client. W is a collections.Workers of that client.
-type ItemBatcher[W, J any] interface {
-	RunItemBatch(context.Context, W, JobBatch) (JobBatchResult[J], error)
-}
-
-// Items returns the backend of a log's client with JSON values.
-func Items[W, J any](client any) ItemBatcher[W, J] {
-	return collectionadmin.Backend[ItemBatcher[W, J]](client)
 }
 
 type moreItemsKey struct{}

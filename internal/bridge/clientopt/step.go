@@ -3,8 +3,6 @@ package clientopt
 import (
 	"context"
 	"time"
-
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // Delivery describes the job, item or batch that the bearer of a lease token is processing.
@@ -24,15 +22,6 @@ type Attempt interface {
 	// of a step. key is the default key of a job that the step enqueues.
 	BindStep(ctx context.Context, name string) (_ context.Context, key string, err error)
 }
-
-// StepSource is the backend of the client of a queue or a log.
-type StepSource interface {
-	// AttemptOf fails with collections.ErrLost if the token is invalid.
-	AttemptOf(context.Context, Delivery) (Attempt, error)
-}
-
-// Steps returns the backend of the client of a queue or a log.
-func Steps(client any) StepSource { return collectionadmin.Backend[StepSource](client) }
 
 // Batch is an inclusive range of offsets.
 type Batch struct {

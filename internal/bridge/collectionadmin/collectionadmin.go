@@ -1,5 +1,4 @@
-// Package collectionadmin declares operations on collections that only the management of run-time collections needs.
-// Package collections implements them, and keeps them out of its API in this way.
+// Package collectionadmin declares the settings and operations that only the management of run-time collections needs.
 package collectionadmin
 
 import (
@@ -58,53 +57,28 @@ func (p JobPolicy) WithDefaults() JobPolicy {
 	return p
 }
 
-// Handle is embedded in all handles of package collections. It gives access to their backends without an exported method.
-type Handle struct{ backend any }
-
-// NewHandle returns the Handle for a backend.
-func NewHandle(backend any) Handle { return Handle{backend} }
-
-func (h Handle) adminBackend() any { return h.backend }
-
-// Backend returns the backend of a handle of package collections. It panics if that is not a B.
-func Backend[B any](handle any) B { return handle.(interface{ adminBackend() any }).adminBackend().(B) }
-
-// Replica is the backend of a handle with a replica.
+// Replica has the private operations of a handle with a replica; see bridge.Replica.
 type Replica interface {
+	// Configure applies settings to the collection.
 	Configure(context.Context, Settings) error
+	// GroupTime returns the time of the group, or the zero time if it is unknown.
 	GroupTime() time.Time
+	// SyncLatency returns the estimated time that a command waits for disks.
 	SyncLatency() time.Duration
 	// Denials returns the peers that reject this node's ticket, with their reasons.
 	Denials() map[id.PeerID]string
+	// AdvanceTime advances the time of the group; see groups.Group.AdvanceTime.
 	AdvanceTime(context.Context) error
+	// Leave removes the replica from its group; see groups.Group.Leave.
 	Leave(context.Context) error
+	// ServeClients sets whether clients can use the open replica, which is the default. Each call must change the setting.
 	ServeClients(bool)
 }
 
-// AdvanceTime advances the time of a replica's group; see groups.Group.AdvanceTime.
-func AdvanceTime(ctx context.Context, handle any) error {
-	return Backend[Replica](handle).AdvanceTime(ctx)
-}
-
-// ServeClients sets whether clients can use an open replica, which is the default. Each call must change the setting.
-func ServeClients(handle any, serve bool) { Backend[Replica](handle).ServeClients(serve) }
-
-// Leave removes a replica from its group; see groups.Group.Leave.
-func Leave(ctx context.Context, handle any) error { return Backend[Replica](handle).Leave(ctx) }
-
-// Configure applies settings through a handle with a replica.
-func Configure(ctx context.Context, handle any, s Settings) error {
-	return Backend[Replica](handle).Configure(ctx, s)
-}
-
-// Time returns the time of a replica's group, or the zero time if it is unknown.
-func Time(handle any) time.Time { return Backend[Replica](handle).GroupTime() }
-
-// GroupID returns the id of a collection's group, without opening it. O is collections.Option, and P is the unexported type that
-// it modifies.
-func GroupID[O ~func(P) error, P interface {
-	GroupID(kind, name string, opts []O) (id.ID, error)
-}](kind, name string, opts []O) (id.ID, error) {
-	var options P
-	return options.GroupID(kind, name, opts)
+// Expired counts the data of a collection that expires in a period.
+type Expired struct {
+	Entries, DeadLetters, Results int
+	// Items counts the items of a log. It is an upper bound if Estimated is set.
+	Items     uint64
+	Estimated bool
 }

@@ -1,10 +1,8 @@
 // Package grouphealth tells collections whether and how quickly a member of a group can serve calls.
-//
-// O is groups.Option in all functions, and P is the unexported type that it modifies, so package groups exports nothing for them.
 package grouphealth
 
 import (
-	"context"
+	"errors"
 	"time"
 )
 
@@ -21,33 +19,13 @@ type Delay struct {
 	Transferring bool
 }
 
-// DelayOf returns the current delay of the calls on a *groups.Group.
-func DelayOf[O ~func(P) error, P interface{ Delay(group any) Delay }](group any) Delay {
-	var options P
-	return options.Delay(group)
-}
+// SkipReleased is a context key. With a value other than nil, a query fails instead of waiting while the member has no state to
+// read, because it is replaying its store or has released the state to make room for a snapshot.
+type SkipReleased struct{}
 
-// IsFull reports whether the member of a *groups.Group lacks the disk space or the memory for commands that add data.
-func IsFull[O ~func(P) error, P interface{ IsFull(group any) bool }](group any) bool {
-	var options P
-	return options.IsFull(group)
-}
+// SkipReplay is a context key. With a value other than nil, a weak query does not wait for the replay after a restart, and reads the
+// state as far as it is replayed.
+type SkipReplay struct{}
 
-// QuorumSilence returns the time since the member of a *groups.Group was last in contact with the leader and a quorum, in both
-// directions. known is false if there was no such contact, or if the member is offline or does not vote. Each call renews the
-// contact in the background, at a cost that all groups of the node share.
-func QuorumSilence[O ~func(P) error, P interface {
-	QuorumSilence(group any) (time.Duration, bool)
-}](group any) (_ time.Duration, known bool) {
-	var options P
-	return options.QuorumSilence(group)
-}
-
-// AwaitChange waits until the fields Online and Lagging in the status of a *groups.Group differ from the arguments. It returns
-// the same errors as the methods of groups.When.
-func AwaitChange[O ~func(P) error, P interface {
-	AwaitChange(ctx context.Context, group any, online, lagging bool) error
-}](ctx context.Context, group any, online, lagging bool) error {
-	var options P
-	return options.AwaitChange(ctx, group, online, lagging)
-}
+// ErrReleased is the error of a query with SkipReleased, and of a snapshot while the state is released.
+var ErrReleased = errors.New("groups: this member has released its state to make room for a snapshot")

@@ -4,6 +4,8 @@ package rollback
 import (
 	"io"
 	"time"
+
+	"github.com/mosaik-go/mosaik/id"
 )
 
 // Reader marks a backup for which the [Handler] is called. A backup from another reader keeps its leases, which the released
@@ -22,6 +24,13 @@ type Backup struct {
 	GroupTime time.Time
 	// KeepExpired asks the state machine to keep the data that has expired since GroupTime.
 	KeepExpired bool
+}
+
+// Restored describes a backup that bridge.RestoreGroup has written into a store.
+type Restored struct {
+	Group id.ID     // the group id in the backup
+	Index uint64    // index of the last command
+	Taken time.Time // wall-clock time of the backup
 }
 
 // Handler is an optional interface of a state machine.

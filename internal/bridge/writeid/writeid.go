@@ -1,4 +1,5 @@
-// Package writeid lets the packages that are built on collections read the identity that a context gives to a write.
+// Package writeid lets the packages that are built on collections set and read the identity that a context gives to a
+// write.
 package writeid
 
 import "context"

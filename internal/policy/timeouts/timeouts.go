@@ -87,3 +87,7 @@ var (
 // BackupReceiver is how long a node waits for the receiver of a backup to read more data. An uploader pauses for minutes while it
 // repeats a part, and an interrupted backup starts from the beginning.
 const BackupReceiver = 10 * time.Minute
+
+// StreamSubTag is the tag of the node of "mosaik stream sub". That command's output may be a pager that nobody reads,
+// so a producer disconnects it after streams.DefaultStallTimeout, unless the producer has its own StallTimeout.
+const StreamSubTag = "mosaik-stream-sub"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
-	"github.com/mosaik-go/mosaik/internal/bridge/streamtag"
 	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -86,7 +86,7 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, 
 		ps.queue.MaxItem = sizelimit.Previous
 	}
 	ps.output, ps.stall = ps.queue, s.cfg.Stall
-	if ch.Peer().HasTag(streamtag.Command) {
+	if ch.Peer().HasTag(timeouts.StreamSubTag) {
 		ps.stall = s.cfg.CommandStall
 	}
 	ch.queued = func() int {

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/names"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -16,12 +16,12 @@ import (
 
 // checkStoredDefinitions fails if the store has the definitions of run-time collections only with other settings.
 func (d *daemon) checkStoredDefinitions() error {
-	group, err := collectionadmin.GroupID("map", metastore.MapName, d.cfg.Access)
+	access, err := bridge.CollectionAccess("map", metastore.MapName, d.cfg.Access)
 	if err != nil {
 		return err
 	}
 	stored, err := node.Of(d.net).LoadStoredGroups()
-	if err != nil || slices.Contains(stored, group) {
+	if err != nil || slices.Contains(stored, access.Group) {
 		return err
 	}
 	return rejectNamesakes(d.unjoined(Collection{"map", metastore.MapName}))

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
@@ -46,7 +46,7 @@ func describeExpired(g rollback.Group, now time.Time) string {
 	if name == collectionadmin.MetastoreName { // revocations outlast their tokens
 		return ""
 	}
-	e, err := collectionadmin.CountExpired[collections.Option](kind, g.State, g.Time, now)
+	e, err := bridge.CountExpired(kind, g.State, g.Time, now)
 	age := now.Sub(g.Time)
 	// Other errors mean damage, or another state machine.
 	switch {

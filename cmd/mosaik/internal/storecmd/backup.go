@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
-	"github.com/mosaik-go/mosaik/internal/bridge/storerestore"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 func storeBackupCommand() *cobra.Command {
@@ -169,7 +169,7 @@ keeps those leases valid.`,
 			if err != nil {
 				return err
 			}
-			info, err := storerestore.Group(cmd.Context(), store, group, in)
+			info, err := bridge.RestoreGroup(cmd.Context(), store, group, in)
 			if errors.Is(err, groups.ErrStored) {
 				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
 			}

@@ -20,7 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
-	"github.com/mosaik-go/mosaik/internal/bridge/streamtag"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -280,7 +280,7 @@ func scanLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed ch
 // Subscribe prints each item to c.Out until ctx is canceled or it has printed c.Count items. Canceling ctx is not an
 // error.
 func Subscribe(ctx context.Context, c Config) error {
-	net, err := mosaik.New(ctx, c.Network, append(c.nodeOptions(), mosaik.WithTags(streamtag.Command))...)
+	net, err := mosaik.New(ctx, c.Network, append(c.nodeOptions(), mosaik.WithTags(timeouts.StreamSubTag))...)
 	if err != nil {
 		return err
 	}
