@@ -264,6 +264,278 @@ function queryText(query) {
   return `${search}` && "?" + search;
 }
 
+// javascript/signals.mjs
+function signalOf(method, options) {
+  if (typeof options !== "object" || !options || Array.isArray(options)) return void 0;
+  const { signal, ...unknown } = (
+    /** @type {CallOptions} */
+    options
+  );
+  rejectUnknownOptions(method, unknown);
+  return typeof signal?.addEventListener === "function" ? signal : void 0;
+}
+var abortListeners = /* @__PURE__ */ new WeakMap();
+function onAbort(signal, listener) {
+  if (signal?.aborted) listener();
+  if (!signal || signal.aborted) return () => {
+  };
+  let shared = abortListeners.get(signal);
+  if (!shared) {
+    const listeners2 = /* @__PURE__ */ new Set();
+    abortListeners.set(signal, shared = { listeners: listeners2, notify: () => listeners2.forEach((call) => call()) });
+  }
+  const { listeners, notify } = shared;
+  if (listeners.size === 0) signal.addEventListener("abort", notify);
+  listeners.add(listener);
+  return () => {
+    if (listeners.delete(listener) && listeners.size === 0) signal.removeEventListener("abort", notify);
+  };
+}
+function unlessAborted(promise, signal) {
+  if (!signal) return promise;
+  return new Promise((resolve, reject) => {
+    promise.then(resolve, reject).then(onAbort(signal, () => reject(signal.reason)));
+  });
+}
+function interruptible(signal, generate) {
+  const stop = new AbortController();
+  let closed = false;
+  const generator = (async function* () {
+    const forget = onAbort(signal, () => stop.abort(signal?.reason));
+    try {
+      yield* generate(stop.signal);
+    } catch (e) {
+      if (!closed || e !== stop.signal.reason) throw e;
+    } finally {
+      forget();
+    }
+  })();
+  for (
+    const name of
+    /** @type {const} */
+    ["return", "throw"]
+  ) {
+    const original = generator[name].bind(generator);
+    const value = (argument) => {
+      closed ||= !stop.signal.aborted;
+      stop.abort();
+      return original(argument);
+    };
+    Object.defineProperty(generator, name, { value, writable: true, configurable: true });
+  }
+  return generator;
+}
+
+// javascript/timing.mjs
+function sleep(time, signal) {
+  return new Promise((done) => {
+    if (signal?.aborted) return done();
+    const end = () => {
+      clearTimeout(timer);
+      forget();
+      done();
+    };
+    const timer = setTimeout(end, Math.min(Math.max(time, 0), 2 ** 31 - 1));
+    const forget = onAbort(signal, end);
+  });
+}
+function watchdog(time, expire) {
+  if (time >= 2 ** 31) return () => {
+  };
+  const delay = Math.max(time, 0);
+  const due = performance.now() + delay;
+  let timer = setTimeout(() => performance.now() > due + 100 ? timer = setTimeout(expire, 50) : expire(), delay);
+  return () => clearTimeout(timer);
+}
+var lagCheckInterval = 100;
+var maxCheckGap = 200;
+var maxLag = 3e4;
+var LagMeter = class {
+  #checkedAt = performance.now();
+  #left = maxLag;
+  /** Return the lag since the previous check. */
+  check() {
+    const lag = Math.min(Math.max(performance.now() - this.#checkedAt - maxCheckGap, 0), this.#left);
+    this.#left -= lag;
+    this.skip();
+    return lag;
+  }
+  /** Ignore the time since the previous check, in which the owner has waited for something else. */
+  skip() {
+    this.#checkedAt = performance.now();
+  }
+};
+function stopwatch() {
+  const wall = Date.now();
+  const monotonic = performance.now();
+  return () => Math.max(Date.now() - wall, performance.now() - monotonic);
+}
+var Backoff = class {
+  #immediate;
+  #next = 50;
+  #logged = false;
+  /** @param {number} [immediate] the number of retries without a delay */
+  constructor(immediate = 0) {
+    this.#immediate = immediate;
+  }
+  /** Return the time until the next attempt. @param {string} reason */
+  delay(reason) {
+    if (this.#immediate-- > 0) return 0;
+    if (this.#next >= 800 && !this.#logged) {
+      this.#logged = true;
+      console.warn(`${reason}; retrying`);
+    }
+    const delay = this.#next * (0.5 + Math.random() / 2);
+    this.#next = Math.min(2 * this.#next, 1e3);
+    return delay;
+  }
+};
+
+// javascript/latest.mjs
+var maxUnreadEvents = 2 ** 17;
+var maxUnreadSize = 2 ** 26;
+var maxBusyTime = 50;
+var UnreadEvents = class {
+  /** @type {Map<string | symbol, {event: any, size: number}>} */
+  #events = /* @__PURE__ */ new Map();
+  #oldest = this.#events.entries();
+  // A new iterator would have to skip the deleted entries.
+  /** @type {Map<string, number>} the number of events other than items, by path */
+  #barriers = /* @__PURE__ */ new Map();
+  #size = 0;
+  isEmpty() {
+    return this.#events.size === 0;
+  }
+  isFull() {
+    return this.#events.size >= maxUnreadEvents || this.#size >= maxUnreadSize;
+  }
+  /** @param {any} data @param {number} size */
+  put({ slot, ...event }, size) {
+    const barriers = this.#barriers.get(event.of) ?? 0;
+    if (event.kind !== "item") this.#barriers.set(event.of, barriers + 1);
+    const key = slot === void 0 ? /* @__PURE__ */ Symbol() : `${slot} ${barriers} ${event.of}`;
+    this.#size += size - (this.#events.get(key)?.size ?? 0);
+    this.#events.set(key, { event, size });
+  }
+  /** Remove and return the oldest event. The queue must not be empty. */
+  take() {
+    const [key, { event, size }] = (
+      /** @type {[string | symbol, any]} */
+      this.#oldest.next().value
+    );
+    this.#events.delete(key);
+    this.#size -= size;
+    return event;
+  }
+};
+async function* latestEvents(first, rest, parse, connection, signal) {
+  const unread = new UnreadEvents();
+  unread.put(first, 0);
+  let ended = false;
+  let wake = () => {
+  };
+  const changed = () => new Promise((done) => wake = () => done(void 0));
+  const end = () => {
+    ended = true;
+    wake();
+  };
+  const readAhead = async () => {
+    for await (const fields of rest) {
+      const event = parse(fields);
+      if (event) unread.put(event, fields.data?.length ?? 0);
+      wake();
+      while (unread.isFull() && !ended) await changed();
+    }
+  };
+  const reading = readAhead();
+  const finished = reading.then(end, end);
+  try {
+    for (let busy = 0; !signal?.aborted; ) {
+      if (unread.isEmpty()) {
+        if (ended) return await reading;
+        await changed();
+        continue;
+      }
+      const [event, started] = [unread.take(), performance.now()];
+      wake();
+      yield event;
+      busy += performance.now() - started;
+      if (busy >= maxBusyTime) {
+        await sleep(0);
+        busy = 0;
+      }
+    }
+  } finally {
+    connection.abort();
+    end();
+    await finished;
+  }
+}
+
+// javascript/link.mjs
+var heartbeatInterval = 400;
+var maxSilence = 2e3;
+var smallBody = 8192;
+var minRate = 8;
+var minHedgeDelay = 300;
+var maxHedgeDelay = 1e3;
+var maxAllowance = 8e3;
+var distantRoundTrip = 10;
+var Link = class {
+  quickBody = smallBody;
+  // size up to which a request is expected to arrive within the hedge delay
+  #latency = 0;
+  // moving average
+  /** @type {number[]} the latest three that did not overlap, so that one outage counts once */
+  #roundTrips = [];
+  #sampledAt = 0;
+  #wasNear = false;
+  /** Return the round-trip time, or zero if it is unknown. */
+  roundTrip() {
+    return this.#roundTrips.length > 0 ? Math.min(...this.#roundTrips) : 0;
+  }
+  /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
+  allowance() {
+    return Math.min(Math.round(4 * this.roundTrip()), maxAllowance);
+  }
+  /** Report whether the round trip is too long for a local network. */
+  isDistant() {
+    return this.roundTrip() > distantRoundTrip;
+  }
+  /** Like isDistant, but false for a near server that has become busy. */
+  wasAlwaysDistant() {
+    return !this.#wasNear && this.isDistant();
+  }
+  /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+  hedgeDelay() {
+    return Math.max(Math.min(4 * this.#latency, maxHedgeDelay), minHedgeDelay, this.allowance());
+  }
+  /**
+   * Record an exchange that has just ended, with the sizes of its bodies.
+   * @param {number} started @param {number} sent @param {number} received
+   */
+  record(started, sent, received) {
+    const now = performance.now();
+    const elapsed = now - started;
+    this.#latency += (Math.min(elapsed, maxHedgeDelay) - this.#latency) / 8;
+    if (elapsed < minHedgeDelay / 2) this.quickBody = Math.max(this.quickBody, 2 * sent);
+    if (started >= this.#sampledAt && sent + received <= smallBody) {
+      const sample = this.#roundTrips.length > 0 ? elapsed : elapsed / 2;
+      this.#roundTrips = [...this.#roundTrips.slice(-2), sample];
+      this.#wasNear ||= elapsed <= distantRoundTrip;
+      this.#sampledAt = now;
+    }
+  }
+  /**
+   * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
+   * sends no further requests, and its first sample includes the loading of the HTTP client.
+   * @param {number} started
+   */
+  recordWait(started) {
+    if (performance.now() - started < this.roundTrip()) this.record(started, 0, 0);
+  }
+};
+
 // javascript/platform.mjs
 var maxRedirects = 20;
 var maxWorkerName = 128;
@@ -468,965 +740,8 @@ var isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.c
 var neverSent = (e) => ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes((e?.cause ?? e)?.code) || ["connect", "getaddrinfo"].includes((e?.cause ?? e)?.syscall) || isUntrusted(e);
 var isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.code).startsWith("NEXT_");
 
-// javascript/signals.mjs
-function signalOf(method, options) {
-  if (typeof options !== "object" || !options || Array.isArray(options)) return void 0;
-  const { signal, ...unknown } = (
-    /** @type {CallOptions} */
-    options
-  );
-  rejectUnknownOptions(method, unknown);
-  return typeof signal?.addEventListener === "function" ? signal : void 0;
-}
-var abortListeners = /* @__PURE__ */ new WeakMap();
-function onAbort(signal, listener) {
-  if (signal?.aborted) listener();
-  if (!signal || signal.aborted) return () => {
-  };
-  let shared = abortListeners.get(signal);
-  if (!shared) {
-    const listeners2 = /* @__PURE__ */ new Set();
-    abortListeners.set(signal, shared = { listeners: listeners2, notify: () => listeners2.forEach((call) => call()) });
-  }
-  const { listeners, notify } = shared;
-  if (listeners.size === 0) signal.addEventListener("abort", notify);
-  listeners.add(listener);
-  return () => {
-    if (listeners.delete(listener) && listeners.size === 0) signal.removeEventListener("abort", notify);
-  };
-}
-function unlessAborted(promise, signal) {
-  if (!signal) return promise;
-  return new Promise((resolve, reject) => {
-    promise.then(resolve, reject).then(onAbort(signal, () => reject(signal.reason)));
-  });
-}
-function interruptible(signal, generate) {
-  const stop = new AbortController();
-  let closed = false;
-  const generator = (async function* () {
-    const forget = onAbort(signal, () => stop.abort(signal?.reason));
-    try {
-      yield* generate(stop.signal);
-    } catch (e) {
-      if (!closed || e !== stop.signal.reason) throw e;
-    } finally {
-      forget();
-    }
-  })();
-  for (
-    const name of
-    /** @type {const} */
-    ["return", "throw"]
-  ) {
-    const original = generator[name].bind(generator);
-    const value = (argument) => {
-      closed ||= !stop.signal.aborted;
-      stop.abort();
-      return original(argument);
-    };
-    Object.defineProperty(generator, name, { value, writable: true, configurable: true });
-  }
-  return generator;
-}
-
-// javascript/timing.mjs
-function sleep(time, signal) {
-  return new Promise((done) => {
-    if (signal?.aborted) return done();
-    const end = () => {
-      clearTimeout(timer);
-      forget();
-      done();
-    };
-    const timer = setTimeout(end, Math.min(Math.max(time, 0), 2 ** 31 - 1));
-    const forget = onAbort(signal, end);
-  });
-}
-function watchdog(time, expire) {
-  if (time >= 2 ** 31) return () => {
-  };
-  const delay = Math.max(time, 0);
-  const due = performance.now() + delay;
-  let timer = setTimeout(() => performance.now() > due + 100 ? timer = setTimeout(expire, 50) : expire(), delay);
-  return () => clearTimeout(timer);
-}
-var lagCheckInterval = 100;
-var maxCheckGap = 200;
-var maxLag = 3e4;
-var LagMeter = class {
-  #checkedAt = performance.now();
-  #left = maxLag;
-  /** Return the lag since the previous check. */
-  check() {
-    const lag = Math.min(Math.max(performance.now() - this.#checkedAt - maxCheckGap, 0), this.#left);
-    this.#left -= lag;
-    this.skip();
-    return lag;
-  }
-  /** Ignore the time since the previous check, in which the owner has waited for something else. */
-  skip() {
-    this.#checkedAt = performance.now();
-  }
-};
-function stopwatch() {
-  const wall = Date.now();
-  const monotonic = performance.now();
-  return () => Math.max(Date.now() - wall, performance.now() - monotonic);
-}
-var Backoff = class {
-  #immediate;
-  #next = 50;
-  #logged = false;
-  /** @param {number} [immediate] the number of retries without a delay */
-  constructor(immediate = 0) {
-    this.#immediate = immediate;
-  }
-  /** Return the time until the next attempt. @param {string} reason */
-  delay(reason) {
-    if (this.#immediate-- > 0) return 0;
-    if (this.#next >= 800 && !this.#logged) {
-      this.#logged = true;
-      console.warn(`${reason}; retrying`);
-    }
-    const delay = this.#next * (0.5 + Math.random() / 2);
-    this.#next = Math.min(2 * this.#next, 1e3);
-    return delay;
-  }
-};
-
-// javascript/keys.mjs
-var slotLifetime = 3e5;
-var maxSlotScopes = 4096;
-var freeSlots = /* @__PURE__ */ new Map();
-function takeSlot(scope) {
-  for (; ; ) {
-    const slot = freeSlots.get(scope)?.pop();
-    if (!slot) return { scope, name: randomKey(), sequence: 0, age: stopwatch() };
-    if (slot.age() < slotLifetime) return slot;
-  }
-}
-var WriteKey = class {
-  text = "";
-  inSlot = false;
-  // the attempts ask the server to use the slot
-  sent = false;
-  // an attempt has started
-  uncertain = false;
-  // an attempt without a response may have been applied
-  #mayUseSlot;
-  /** @type {RetrySlot | undefined} */
-  #slot;
-  constructor(mayUseSlot = true) {
-    this.#mayUseSlot = mayUseSlot;
-  }
-  /**
-   * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
-   * @param {string} scope
-   */
-  assign(scope) {
-    if (this.text) return;
-    this.text = randomKey();
-    if (!this.#mayUseSlot) return;
-    this.#slot = takeSlot(scope);
-    this.#slot.sequence++;
-    this.text = `mosaik-slot.${this.#slot.name}.${this.#slot.sequence}.${this.text.slice(0, 16)}`;
-    this.inSlot = true;
-  }
-  /**
-   * Make this an ordinary key. For a pinned write, only the form of the key selects the slot.
-   * @param {boolean} pinned
-   */
-  leaveSlot(pinned) {
-    this.inSlot = false;
-    if (pinned) this.text = "plain." + this.text;
-  }
-  /** Keep later writes from using the slot. */
-  discardSlot() {
-    this.#slot = void 0;
-  }
-  /** Let another write use the slot. The key must not be sent afterwards. */
-  release() {
-    const slot = this.#slot;
-    if (!slot) return;
-    this.#slot = void 0;
-    if (freeSlots.size > maxSlotScopes) freeSlots.clear();
-    const free = freeSlots.get(slot.scope) ?? [];
-    free.push(slot);
-    freeSlots.set(slot.scope, free);
-  }
-};
-
-// javascript/link.mjs
-var smallBody = 8192;
-var minRate = 8;
-var minHedgeDelay = 300;
-var maxHedgeDelay = 1e3;
-var maxAllowance = 8e3;
-var distantRoundTrip = 10;
-var Link = class {
-  quickBody = smallBody;
-  // size up to which a request is expected to arrive within the hedge delay
-  #latency = 0;
-  // moving average
-  /** @type {number[]} the latest three that did not overlap, so that one outage counts once */
-  #roundTrips = [];
-  #sampledAt = 0;
-  #wasNear = false;
-  /** Return the round-trip time, or zero if it is unknown. */
-  roundTrip() {
-    return this.#roundTrips.length > 0 ? Math.min(...this.#roundTrips) : 0;
-  }
-  /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
-  allowance() {
-    return Math.min(Math.round(4 * this.roundTrip()), maxAllowance);
-  }
-  /** Report whether the round trip is too long for a local network. */
-  isDistant() {
-    return this.roundTrip() > distantRoundTrip;
-  }
-  /** Like isDistant, but false for a near server that has become busy. */
-  wasAlwaysDistant() {
-    return !this.#wasNear && this.isDistant();
-  }
-  /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
-  hedgeDelay() {
-    return Math.max(Math.min(4 * this.#latency, maxHedgeDelay), minHedgeDelay, this.allowance());
-  }
-  /**
-   * Record an exchange that has just ended, with the sizes of its bodies.
-   * @param {number} started @param {number} sent @param {number} received
-   */
-  record(started, sent, received) {
-    const now = performance.now();
-    const elapsed = now - started;
-    this.#latency += (Math.min(elapsed, maxHedgeDelay) - this.#latency) / 8;
-    if (elapsed < minHedgeDelay / 2) this.quickBody = Math.max(this.quickBody, 2 * sent);
-    if (started >= this.#sampledAt && sent + received <= smallBody) {
-      const sample = this.#roundTrips.length > 0 ? elapsed : elapsed / 2;
-      this.#roundTrips = [...this.#roundTrips.slice(-2), sample];
-      this.#wasNear ||= elapsed <= distantRoundTrip;
-      this.#sampledAt = now;
-    }
-  }
-  /**
-   * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
-   * sends no further requests, and its first sample includes the loading of the HTTP client.
-   * @param {number} started
-   */
-  recordWait(started) {
-    if (performance.now() - started < this.roundTrip()) this.record(started, 0, 0);
-  }
-};
-
-// javascript/resolver.mjs
-var slowLookup = 200;
-var lookupInterval = 1e3;
-var maxResolvers = 4096;
-var prefetchIdleTime = 20;
-var maxPrefetchDelay = 1e3;
-var Resolver = class {
-  #enabled;
-  #host;
-  /** @type {string[]} of the latest lookup that succeeded, because no failure proves that the name is gone; the first is tried next */
-  #addresses = [];
-  #failed = false;
-  // the latest lookup has failed
-  #inProgress = false;
-  #started = -Infinity;
-  // of the latest lookup
-  #finishedOrSlow = Promise.resolve();
-  // the latest lookup
-  /** @param {string} root the URL of the API */
-  constructor(root) {
-    const { process, document } = (
-      /** @type {any} */
-      globalThis
-    );
-    const { hostname, protocol } = new URL(root);
-    const isNode = !document && Boolean(process?.versions?.node);
-    const isAddress = /^(\[.*|[\d.]+)$/.test(hostname);
-    const verifiesHost = protocol === "https:" && environment("NODE_TLS_REJECT_UNAUTHORIZED") !== "0";
-    this.#host = hostname;
-    this.#enabled = isNode && !isAddress && verifiesHost;
-  }
-  /** Start a lookup, unless one is recent or in progress. The promise is never rejected. */
-  async refresh() {
-    if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
-    [this.#inProgress, this.#started] = [true, performance.now()];
-    let finish = () => {
-    };
-    this.#finishedOrSlow = new Promise((resolve) => finish = resolve);
-    const timer = setTimeout(finish, slowLookup);
-    try {
-      const found = await builtin("util").promisify(builtin("dns").lookup)(this.#host, { all: true });
-      [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
-    } catch {
-      this.#failed = true;
-    }
-    this.#inProgress = false;
-    clearTimeout(timer);
-    finish();
-  }
-  /**
-   * Send a request to the host, or to one of its last addresses if the name server seems to be down.
-   * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
-   */
-  async send(client, url, request) {
-    this.refresh();
-    if (this.#failed && this.#addresses.length > 0) await this.#finishedOrSlow;
-    const down = this.#failed || this.#inProgress && performance.now() > this.#started + slowLookup;
-    const [address] = this.#addresses;
-    if (!down || !address) return client(url, request);
-    try {
-      return await client(url, { ...request, address });
-    } catch (e) {
-      if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
-      throw e;
-    }
-  }
-};
-var resolvers = /* @__PURE__ */ new Map();
-function resolverOf(url) {
-  let resolver = resolvers.get(url);
-  if (!resolver) {
-    if (resolvers.size >= maxResolvers) resolvers.clear();
-    resolvers.set(url, resolver = new Resolver(url));
-  }
-  return resolver;
-}
-var Prefetch = class {
-  /** @type {{url: string}[] | undefined} those that remain to be resolved; undefined before the first request */
-  #servers;
-  /** @type {any} */
-  #idleTimer;
-  /** Record the start of a request. @param {{url: string}[]} servers */
-  postpone(servers) {
-    clearTimeout(this.#idleTimer);
-    if (!this.#servers) this.#schedule(maxPrefetchDelay);
-    this.#servers ??= servers;
-  }
-  /** Record a response. The lookups start unless another request follows. */
-  whenIdle() {
-    clearTimeout(this.#idleTimer);
-    if (this.#servers?.length) this.#idleTimer = this.#schedule(prefetchIdleTime);
-  }
-  /** @param {number} delay */
-  #schedule(delay) {
-    const timer = setTimeout(() => {
-      for (const { url } of this.#servers ?? []) resolverOf(url).refresh();
-      this.#servers = [];
-    }, delay);
-    timer.unref?.();
-    return timer;
-  }
-};
-
-// javascript/attempts.mjs
-var heartbeatInterval = 400;
-var maxSilence = 2e3;
+// javascript/responses.mjs
 var maxResponseLength = 1 << 28;
-var fastHedges = 8;
-var maxHedgeInterval = 2e3;
-var maxInFlight = 10;
-var maxRejections = 20;
-var maxSlotRejections = 8;
-var minFullRejections = 4;
-var fullWait = 3e3;
-var fullAvoidance = 1e4;
-var settleTime = 2500;
-var duplicateWait = 1e3;
-var responseMargin = 500;
-var pinnedWindow = 5e4;
-var replicatedWindow = 3e5;
-var MustPinError = class extends Error {
-};
-var Attempts = class _Attempts {
-  #cluster;
-  #request;
-  #deadline;
-  #initialDeadline;
-  #retryUntil = Infinity;
-  // no attempt starts later
-  #margin = 0;
-  // before the deadline, in which no attempt starts
-  #permits = 0;
-  // for hedges
-  #replaceAfter = maxHedgeInterval;
-  // the age at which a silent attempt ends if permits are scarce
-  #write;
-  #delivery;
-  #pinned;
-  #body;
-  #size;
-  // of the body
-  #key;
-  /** @type {Record<string, any>} */
-  #optional;
-  #heartbeat;
-  #isPoll;
-  #interval;
-  // between heartbeats
-  #index;
-  // of the server for the next attempt
-  #pin;
-  #backoff;
-  #started = performance.now();
-  #activeAt = this.#started;
-  #nextAt = this.#started;
-  #keyAge = stopwatch();
-  // since the first attempt that may have been applied
-  #count = 0;
-  #hedges = 0;
-  #rejections = 0;
-  #slotRejections = 0;
-  /** @type {Server[]} the server of each attempt that was rejected for lack of space */
-  #full = [];
-  #fullDeadline = Infinity;
-  // after which such a rejection is final, unless the write is uncertain
-  #uncertain = false;
-  // an attempt without a response may have been applied
-  #final = false;
-  // no further attempt can change the error
-  #mustPin = false;
-  #reauthenticated = false;
-  /** @type {HTTPClient | undefined} */
-  #client;
-  /** @type {{error: unknown} | undefined} ends the request unchanged, as when the token could not be read */
-  #exception;
-  #wake = () => {
-  };
-  /** @type {(() => void) | undefined} continues the request once the connections of its abandoned attempts are free */
-  #afterReconnect;
-  /** @type {Attempt[]} */
-  #inFlight = [];
-  /** @type {Set<Server>} servers whose certificates are invalid */
-  #untrusted = /* @__PURE__ */ new Set();
-  /** @type {MosaikError | undefined} of the latest attempt */
-  #error;
-  /** @type {APIResponse | MosaikError | undefined} the outcome of all attempts */
-  #outcome;
-  /** @type {APIResponse | undefined} the outcome, unless an attempt in flight has applied the write */
-  #duplicate;
-  /** @param {Cluster} cluster @param {APIRequest} request @param {number} deadline */
-  constructor(cluster, request, deadline) {
-    this.#cluster = cluster;
-    this.#request = request;
-    this.#deadline = this.#initialDeadline = deadline;
-    this.#write = request.method !== "GET";
-    this.#delivery = this.#write ? request.delivery ?? "replicated" : "repeatable";
-    this.#pinned = this.#delivery === "pinned";
-    this.#key = request.key && this.#delivery === "replicated" ? request.key : new WriteKey();
-    this.#body = request.json ?? ("body" in request ? encoded(request.body) : void 0);
-    this.#size = this.#body?.length ?? 0;
-    queryText(request.query ?? {});
-    this.#optional = { ...request.optional };
-    this.#heartbeat = request.heartbeat || this.#pinned;
-    this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
-    this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
-    const movable = this.#write && !this.#pinned && this.#delivery !== "once";
-    this.#index = request.affinity?.server ?? (movable ? cluster.serverWithSpace() : cluster.current);
-    this.#pin = cluster.servers[this.#index].id;
-    this.#backoff = new Backoff(cluster.servers.length);
-    if (request.serverTimeout)
-      this.#margin = Math.min(responseMargin + cluster.link.allowance(), (deadline - this.#started) / 4);
-  }
-  /** @returns {Promise<APIResponse>} */
-  async run() {
-    const { signal, linger = 0, key, affinity, shutdown, admission, isProbe, wait = 0 } = this.#request;
-    this.#client = await this.#cluster.client();
-    if (this.#pinned || this.#delivery === "replicated")
-      this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
-    const wake = () => this.#wake();
-    const forget = onAbort(signal, wake);
-    shutdown?.listeners.add(wake);
-    if (this.#isPoll) this.#cluster.polls.add(this);
-    let { lag } = this.#request;
-    try {
-      for (; ; ) {
-        if (this.#outcome instanceof MosaikError) throw this.#outcome;
-        if (this.#outcome) return this.#outcome;
-        if (this.#exception) throw this.#exception.error;
-        if (this.#afterReconnect) {
-          await connectionReplaced();
-          this.#afterReconnect();
-          this.#afterReconnect = void 0;
-          continue;
-        }
-        if (shutdown?.started) lag ??= new LagMeter();
-        if (lag) this.#exclude(lag.check());
-        const now = performance.now();
-        if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
-        const stopAt = signal?.aborted ? this.#started + linger : Infinity;
-        if (now >= stopAt || signal?.aborted && this.#inFlight.length === 0) throw this.#abortError(signal?.reason);
-        const stallsAt = shutdown?.stallsAt() ?? Infinity;
-        if (now >= stallsAt) throw this.#failure();
-        const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
-        const earliest = Math.max(this.#nextAt, uploadUntil);
-        const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
-        const due = this.#final || tooLate ? Infinity : earliest;
-        this.#releaseHedgePermits();
-        const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
-        if (now >= nextAt && nextAt === due) {
-          if (this.#mayHaveLostKey()) this.#final = true;
-          else if (admission?.hasYielded && !isProbe) {
-            this.#final = !await admission.resume(this.#deadline).catch(() => false);
-            lag?.skip();
-          } else if (this.#makeRoom(now)) this.#start(this.#client);
-          continue;
-        }
-        const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
-        if (now >= until || due === Infinity && this.#inFlight.length === 0) throw this.#failure();
-        await new Promise((resolve) => {
-          const checkAt = lag ? now + lagCheckInterval : Infinity;
-          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt, checkAt) - now, wake);
-          this.#wake = () => resolve(cancel());
-        });
-      }
-    } catch (e) {
-      if (this.#duplicate) return this.#duplicate;
-      throw e;
-    } finally {
-      forget();
-      shutdown?.listeners.delete(wake);
-      this.#cluster.polls.delete(this);
-      if (affinity && signal?.aborted && this.#inFlight.length > 0)
-        affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
-      for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#releaseHedgePermits();
-      if (this.#key !== key) this.#key.release();
-      if (admission?.limits.hasQueue()) await connectionReusable();
-    }
-  }
-  /** Postpone the time limits of the request and of the releases that are queued behind it. @param {number} lag */
-  #exclude(lag) {
-    if (lag === 0) return;
-    this.#started += lag;
-    this.#deadline += lag;
-    this.#request.admission?.restartQueueTimeout();
-  }
-  /** Report whether the token is being read, and wake the request afterwards. */
-  #awaitsToken() {
-    const reading = this.#cluster.token.refresh();
-    reading?.catch((error) => this.#exception = { error }).then(() => this.#wake());
-    return reading !== void 0;
-  }
-  /**
-   * Get a permit for another attempt, or replace the latest of the attempts that need none. Return false if the attempt
-   * must wait, because that one may only be slow, or until its connection is free.
-   * @param {number} now
-   */
-  #makeRoom(now) {
-    const { admission } = this.#request;
-    const count = this.#inFlight.length;
-    if (!admission || count < admission.freeAttempts || count >= maxInFlight) return true;
-    if (admission.limits.hedges.tryAcquire()) {
-      this.#permits++;
-      return true;
-    }
-    const replaced = this.#inFlight[admission.freeAttempts - 1];
-    if (now < replaced.started + this.#replaceAfter) {
-      this.#nextAt = now + this.#cluster.link.hedgeDelay();
-      return false;
-    }
-    this.#replaceAfter *= 2;
-    this.#abandon(replaced);
-    this.#afterReconnect = () => {
-    };
-    return false;
-  }
-  /** Keep only the permits that the attempts in flight need. */
-  #releaseHedgePermits() {
-    const { admission } = this.#request;
-    if (!admission) return;
-    const needed = Math.max(this.#inFlight.length - admission.freeAttempts, 0);
-    for (; this.#permits > needed; this.#permits--) admission.limits.hedges.release();
-  }
-  /**
-   * Yield the permits, because a server has responded that the request must wait for room or for a quorum. Another attempt
-   * may still succeed, so it ends only if it has been silent for long and other calls are queued.
-   * @param {MosaikError} error
-   */
-  #letOthersPass(error) {
-    const { admission, isProbe } = this.#request;
-    if (!admission?.mayYield || isProbe || this.#final) return;
-    const needsRoom = error.status === 429;
-    if (this.#inFlight.length > 0) {
-      const isSilent = performance.now() >= this.#inFlight[0].started + this.#replaceAfter;
-      if (!(isSilent && admission.limits.hasBacklog())) return;
-      this.#replaceAfter *= 2;
-      for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
-      this.#afterReconnect = () => admission.yieldPermits(needsRoom);
-    } else {
-      admission.yieldPermits(needsRoom);
-    }
-    if (needsRoom && !this.#pinned) this.#index = Math.floor(Math.random() * this.#cluster.servers.length);
-  }
-  /**
-   * Return the exception for an aborted signal. The client's own signals have reasons that say nothing about this write.
-   * @param {unknown} reason
-   */
-  #abortError(reason) {
-    return this.#write && this.#mayBeApplied() ? withUnknownEffect(reason) : reason;
-  }
-  /** @param {HTTPClient} client */
-  #start(client) {
-    const { servers, link } = this.#cluster;
-    const server = servers[this.#index];
-    if (!this.#pinned) this.#index = (this.#index + 1) % servers.length;
-    if (this.#inFlight.length >= maxInFlight) this.#abandon(this.#inFlight[1]);
-    const started = performance.now();
-    if (this.#inFlight.length > 0) {
-      this.#hedges++;
-      link.quickBody = smallBody;
-    } else {
-      this.#activeAt = started;
-    }
-    this.#count++;
-    this.#key.sent = true;
-    const large = this.#size > (this.#pinned ? smallBody : link.quickBody);
-    if (!this.#mayBeApplied()) this.#keyAge = stopwatch();
-    this.#nextAt = started + this.#allowedSilence(server);
-    const headers = this.#headers();
-    const pin = headers["Mosaik-Server"] ?? "";
-    const attempt = {
-      server,
-      controller: new AbortController(),
-      started,
-      pin,
-      optional: Object.keys(this.#optional),
-      token: this.#cluster.token.value,
-      first: this.#count === 1,
-      uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
-      downloaded: 0
-    };
-    this.#inFlight.push(attempt);
-    const exchange = this.#exchange(client, attempt, headers).finally(() => this.#wake());
-    if (large) {
-      const ended = new AbortController();
-      exchange.finally(() => ended.abort());
-      this.#probeUpload(attempt, ended.signal);
-    }
-  }
-  /** Probe the server of an upload until that ends or the server fails. @param {Attempt} attempt @param {AbortSignal} signal */
-  async #probeUpload(attempt, signal) {
-    const { servers, link } = this.#cluster;
-    const { admission } = this.#request;
-    const probe = {
-      method: "GET",
-      path: "about",
-      signal,
-      admission,
-      isProbe: true,
-      affinity: { server: servers.indexOf(attempt.server) }
-    };
-    let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
-    if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
-    await sleep(link.hedgeDelay(), signal);
-    while (!signal.aborted && performance.now() < attempt.uploadUntil) {
-      const attempts = new _Attempts(this.#cluster, { ...probe, hedgeAfter }, attempt.uploadUntil);
-      const response = await attempts.run().catch(() => void 0);
-      if (!response?.attempt.first) break;
-      this.#transferred(attempt);
-      hedgeAfter = maxSilence + link.allowance();
-      await sleep(heartbeatInterval, signal);
-    }
-    attempt.uploadUntil = 0;
-    this.#wake();
-  }
-  /**
-   * Restart the default timeout after progress, up to the time that the bodies need at the minimum rate.
-   * @param {Attempt} attempt
-   */
-  #transferred(attempt) {
-    const { timeout, extensible = timeout === void 0, downloadTimeout = 0, shutdown } = this.#request;
-    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed();
-    if (attempt.downloaded && !this.#final) this.#deadline = Math.max(this.#deadline, this.#started + downloadTimeout);
-    if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
-    const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
-    this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
-  }
-  #mayBeApplied() {
-    return this.#uncertain || this.#inFlight.length > 0;
-  }
-  #mayBeDuplicate() {
-    return this.#write && Boolean(this.#request.query?.step || this.#request.query?.source);
-  }
-  #keyWindow() {
-    return this.#pinned ? pinnedWindow : replicatedWindow;
-  }
-  /** Report whether another attempt could apply the write twice, as after this process was frozen or suspended. */
-  #mayHaveLostKey() {
-    return this.#key.text !== "" && this.#mayBeApplied() && this.#keyAge() > this.#keyWindow() + (this.#request.wait ?? 0);
-  }
-  #headers() {
-    const headers = { ...this.#request.headers };
-    if (this.#cluster.token.value) headers.Authorization = "Bearer " + this.#cluster.token.value;
-    if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(this.#interval);
-    if (this.#body !== void 0) {
-      headers["Content-Type"] = "application/json";
-      headers["Mosaik-Values"] = "json";
-    }
-    const where = this.#key.inSlot ? "slot" : "replicated";
-    if (this.#key.text) headers["Idempotency-Key"] = this.#key.text;
-    if (this.#pinned) headers["Mosaik-Server"] = this.#pin || "unknown";
-    else if (this.#key.text) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": where });
-    return headers;
-  }
-  /** Return how long the attempts in flight may be silent before another one starts. @param {Server} server */
-  #allowedSilence(server) {
-    if (this.#delivery === "once" || this.#pinned && !server.balanced) return Infinity;
-    const doublings = this.#pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
-    const base = Math.max(this.#cluster.link.hedgeDelay(), this.#request.hedgeAfter ?? 0);
-    const delay = Math.max(Math.min(base * 2 ** doublings, maxHedgeInterval), base);
-    return delay + (this.#heartbeat ? this.#interval : this.#request.wait ?? 0) + this.#uploadTime();
-  }
-  /**
-   * Restart the allowed silence, because a TLS handshake has advanced. A second handshake would only slow it down.
-   * @param {Attempt} attempt
-   */
-  #postponeHedge(attempt) {
-    if (!this.#inFlight.includes(attempt)) return;
-    this.#nextAt = Math.max(this.#nextAt, performance.now() + this.#allowedSilence(attempt.server));
-  }
-  #uploadTime() {
-    return this.#size / 1e3;
-  }
-  /** Return when a pinned request gives up its silent server, so that the program can continue at another. */
-  #silenceLimit() {
-    const watched = this.#pinned && this.#heartbeat && this.#cluster.hasAlternatives();
-    if (!watched || this.#inFlight.length === 0) return Infinity;
-    return this.#activeAt + heartbeatInterval + maxSilence + this.#cluster.link.allowance() + this.#uploadTime();
-  }
-  /**
-   * Send one attempt and record its result. It does nothing further once the attempt has been abandoned.
-   * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
-   */
-  async #exchange(client, attempt, headers) {
-    const { method, path, query, stream, wait, serverTimeout } = this.#request;
-    const { server, controller } = attempt;
-    const left = Math.max(this.#deadline - this.#margin - attempt.started, 1);
-    const timeout = serverTimeout ? { timeout: Math.min(serverTimeout, left) } : {};
-    let http, result;
-    try {
-      const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
-      http = await resolverOf(server.url).send(client, url, {
-        method,
-        headers,
-        body: this.#body,
-        signal: controller.signal,
-        onHandshake: () => this.#postponeHedge(attempt)
-      });
-      result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
-    } catch (e) {
-      if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
-      if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
-      if (!this.#inFlight.includes(attempt)) return;
-      this.#abandon(attempt, !neverSent(e));
-      const untrusted = isUntrusted(e) && this.#client === client;
-      if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
-      return this.#retry(noResponse(server, e));
-    }
-    if (this.#outcome || !this.#inFlight.includes(attempt)) return;
-    this.#inFlight.splice(this.#inFlight.indexOf(attempt), 1);
-    const responder = http.header("mosaik-server");
-    server.id = responder || server.id;
-    if (!wait && (result.status < 300 || result.status === 404))
-      this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
-    else if (stream && result.status === 200) this.#cluster.link.recordWait(attempt.started);
-    if (result.status >= 300) {
-      return this.#failed(attempt, responder, this.#responseError(result), result.replicated);
-    }
-    this.#cluster.reached.add(this.#request);
-    this.#cluster.token.accepted = true;
-    this.#cluster.prefetch.whenIdle();
-    this.#cluster.prefer(server);
-    const response = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
-    if (this.#inFlight.length > 0 && this.#mayBeDuplicate() && result.body?.duplicate) {
-      [this.#duplicate, this.#final] = [response, true];
-      this.#deadline = Math.min(this.#deadline, performance.now() + duplicateWait + this.#cluster.link.allowance());
-    } else {
-      this.#outcome = response;
-    }
-  }
-  /**
-   * Read a body. While an attempt receives a successful response or heartbeats, those that are not ahead of it are
-   * abandoned.
-   * @param {Attempt} attempt @param {HTTPResponse} http
-   */
-  async #read(attempt, http) {
-    const decoder = new TextDecoder();
-    for (let text = ""; ; ) {
-      const part = await http.read();
-      if (!part) return text + decoder.decode();
-      text += decoder.decode(part, { stream: true });
-      if (text.length > maxResponseLength) throw new Error(`the response exceeds ${maxResponseLength} characters`);
-      if (text.length > smallBody) attempt.downloaded = text.length;
-      if (http.status !== 200 || !this.#inFlight.includes(attempt) || this.#mayBeDuplicate()) continue;
-      for (const other of this.#inFlight.filter((a) => a !== attempt && a.downloaded <= attempt.downloaded))
-        this.#abandon(other);
-      this.#hedges = 0;
-      this.#activeAt = performance.now();
-      this.#nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
-      if (attempt.downloaded) {
-        this.#nextAt += Math.min(this.#activeAt - attempt.started, maxSilence);
-        this.#request.onProgress?.(text);
-      }
-      attempt.uploadUntil = 0;
-      this.#transferred(attempt);
-    }
-  }
-  /** Return the error of a response, and record whether it found the collection. @param {{status: number, body?: any}} response */
-  #responseError({ status, body }) {
-    const { reached } = this.#cluster;
-    if (status === 404 && String(body?.message).startsWith("unknown path "))
-      body = {
-        ...body,
-        message: `the server does not support this operation, and may need an upgrade: ${body.message}`
-      };
-    const error = new MosaikError(status, body);
-    if (error.code === "aborted" || isMissing(error)) reached.add(this.#request);
-    else if (mayBeOutage(error) && reached.has(this.#request)) error.code = "unavailable";
-    return error;
-  }
-  /**
-   * Decide what follows an error response.
-   * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
-   * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
-   */
-  #failed({ server, pin, optional, token }, responder, error, recorded) {
-    if (this.#key.inSlot && error.field === "Mosaik-Idempotency") return this.#slotRejected(server, error, recorded);
-    if (this.#pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
-      return this.#misdirected(server, responder, error);
-    }
-    if (error.status === 400 && optional.includes(error.field)) {
-      delete this.#optional[error.field];
-      this.#index = this.#cluster.servers.indexOf(server);
-      this.#nextAt = performance.now();
-      return;
-    }
-    if (error.effect === "unknown") this.#responseLost();
-    if (error.status === 401 && this.#cluster.token.reject(token)) {
-      error._body.renewable = this.#cluster.token.accepted;
-      if (error.effect === "none" && !this.#reauthenticated) {
-        [this.#reauthenticated, this.#error, this.#nextAt] = [true, error, performance.now()];
-        if (this.#request.stream && this.#request.affinity) this.#index = this.#cluster.servers.indexOf(server);
-        return;
-      }
-    }
-    const repeatable = !this.#pinned || !error._body.code || error.effect === "none" && error.status !== 504;
-    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401)) {
-      this.#retry(error);
-      return this.#letOthersPass(error);
-    }
-    error._body.replicated = recorded;
-    if (isFull(error) && !recorded) {
-      this.#recordFull(server);
-      if (this.#mayFindSpace()) return this.#retry(error);
-    }
-    this.#cluster.prefer(server);
-    if (recorded || error.effect === "applied" || !this.#write) {
-      this.#outcome = error;
-      return;
-    }
-    this.#mustPin = error._body.pin === true;
-    this.#finish(error);
-  }
-  /** @param {Server} server */
-  #recordFull(server) {
-    const now = performance.now();
-    server.fullUntil = now + fullAvoidance;
-    this.#full.push(server);
-    this.#fullDeadline = Math.min(this.#fullDeadline, now + fullWait + this.#cluster.link.allowance());
-  }
-  /** Report whether a write that a full server has rejected should be sent to another server. */
-  #mayFindSpace() {
-    if (this.#mayBeApplied()) return !this.#pinned;
-    if (performance.now() >= this.#fullDeadline) return false;
-    const count = this.#cluster.servers.length;
-    return count > 1 ? new Set(this.#full).size < count : this.#full.length < minFullRejections;
-  }
-  /**
-   * Continue without the slot if that is safe.
-   * @param {Server} server @param {MosaikError} error @param {boolean} [spent] no attempt with the slot can take effect
-   */
-  #slotRejected(server, error, spent) {
-    this.#slotRejections++;
-    const exhausted = this.#slotRejections >= maxSlotRejections;
-    if (!spent) this.#key.discardSlot();
-    if (!spent && (this.#key.uncertain || this.#mayBeApplied())) {
-      if (!this.#key.uncertain && !this.#uncertain) return;
-      this.#responseLost();
-      const message = `${server.url} cannot tell whether the write was applied: ${error.message}`;
-      const failure = new MosaikError(0, { code: "unavailable", message });
-      if (!exhausted) return this.#retry(failure);
-      this.#key.uncertain = false;
-      return this.#finish(failure);
-    }
-    if (spent || exhausted) {
-      for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#key.leaveSlot(this.#pinned);
-    }
-    this.#index = this.#cluster.servers.indexOf(server);
-    this.#nextAt = performance.now();
-  }
-  /**
-   * Handle a write that another server has rejected without applying it.
-   * @param {Server} server @param {string} responder @param {MosaikError} error
-   */
-  #misdirected(server, responder, error) {
-    this.#rejections++;
-    if (this.#rejections > 1 && !this.#uncertain) server.balanced = true;
-    if (this.#rejections >= maxRejections) return this.#finish(error);
-    if (this.#canRepin() && (!server.balanced || !this.#pin || this.#rejections % 5 === 0)) this.#pin = responder;
-    if (!this.#request.serverTimeout || this.#error?.status !== 503) this.#error = error;
-    this.#nextAt = performance.now();
-  }
-  #canRepin() {
-    return this.#pinned && !this.#mayBeApplied();
-  }
-  /** Schedule another attempt after a temporary failure. @param {MosaikError} error */
-  #retry(error) {
-    if (this.#final && this.#error) return;
-    if (!error.status && this.#error?.status === 507) error = this.#error;
-    this.#error = error;
-    this.#final ||= this.#delivery === "once" && (this.#mayBeApplied() || this.#count >= this.#cluster.servers.length);
-    if (this.#canRepin()) {
-      this.#index = (this.#index + 1) % this.#cluster.servers.length;
-      this.#pin = this.#cluster.servers[this.#index].id;
-    }
-    this.#nextAt = Math.min(this.#nextAt, performance.now() + this.#backoff.delay(error.message));
-  }
-  /** Start no further attempts, and give those in flight some time to succeed. @param {MosaikError} error */
-  #finish(error) {
-    this.#error = error;
-    this.#final = true;
-    this.#deadline = Math.min(this.#deadline, performance.now() + settleTime + this.#cluster.link.allowance());
-  }
-  /** @param {Attempt} attempt @param {boolean} [sent] */
-  #abandon(attempt, sent = true) {
-    this.#inFlight.splice(this.#inFlight.indexOf(attempt), 1);
-    attempt.controller.abort();
-    if (sent && attempt.pin !== "unknown") this.#responseLost();
-  }
-  #responseLost() {
-    if (!this.#write || this.#uncertain) return;
-    this.#uncertain = this.#key.uncertain = true;
-    this.#retryUntil = performance.now() + this.#keyWindow();
-  }
-  /** Abandon all attempts, and return the exception for the request. */
-  #failure() {
-    let error = this.#error;
-    if (!error || this.#inFlight.length > 0 && !this.#final && !error.status) {
-      error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
-      this.#cluster.respondedAt = -Infinity;
-    }
-    for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
-    if (this.#mustPin && !this.#uncertain) return new MustPinError();
-    error.effect = this.#uncertain ? "unknown" : "none";
-    return error;
-  }
-};
 function noResponse(server, cause) {
   const expired = (cause?.cause ?? cause)?.code === "CERT_HAS_EXPIRED";
   const remedy = expired ? "; renew the server's certificate" : "; pass the CA's certificate as caFile";
@@ -1446,87 +761,6 @@ function parseResponse(http, text) {
   } catch {
     if (http.status < 300) throw new Error(`the response is incomplete or is not JSON: ${text.slice(0, 80)}`);
     return { status: http.status, body: { message: text.slice(0, 500) } };
-  }
-}
-
-// javascript/latest.mjs
-var maxUnreadEvents = 2 ** 17;
-var maxUnreadSize = 2 ** 26;
-var maxBusyTime = 50;
-var UnreadEvents = class {
-  /** @type {Map<string | symbol, {event: any, size: number}>} */
-  #events = /* @__PURE__ */ new Map();
-  #oldest = this.#events.entries();
-  // A new iterator would have to skip the deleted entries.
-  /** @type {Map<string, number>} the number of events other than items, by path */
-  #barriers = /* @__PURE__ */ new Map();
-  #size = 0;
-  isEmpty() {
-    return this.#events.size === 0;
-  }
-  isFull() {
-    return this.#events.size >= maxUnreadEvents || this.#size >= maxUnreadSize;
-  }
-  /** @param {any} data @param {number} size */
-  put({ slot, ...event }, size) {
-    const barriers = this.#barriers.get(event.of) ?? 0;
-    if (event.kind !== "item") this.#barriers.set(event.of, barriers + 1);
-    const key = slot === void 0 ? /* @__PURE__ */ Symbol() : `${slot} ${barriers} ${event.of}`;
-    this.#size += size - (this.#events.get(key)?.size ?? 0);
-    this.#events.set(key, { event, size });
-  }
-  /** Remove and return the oldest event. The queue must not be empty. */
-  take() {
-    const [key, { event, size }] = (
-      /** @type {[string | symbol, any]} */
-      this.#oldest.next().value
-    );
-    this.#events.delete(key);
-    this.#size -= size;
-    return event;
-  }
-};
-async function* latestEvents(first, rest, parse, connection, signal) {
-  const unread = new UnreadEvents();
-  unread.put(first, 0);
-  let ended = false;
-  let wake = () => {
-  };
-  const changed = () => new Promise((done) => wake = () => done(void 0));
-  const end = () => {
-    ended = true;
-    wake();
-  };
-  const readAhead = async () => {
-    for await (const fields of rest) {
-      const event = parse(fields);
-      if (event) unread.put(event, fields.data?.length ?? 0);
-      wake();
-      while (unread.isFull() && !ended) await changed();
-    }
-  };
-  const reading = readAhead();
-  const finished = reading.then(end, end);
-  try {
-    for (let busy = 0; !signal?.aborted; ) {
-      if (unread.isEmpty()) {
-        if (ended) return await reading;
-        await changed();
-        continue;
-      }
-      const [event, started] = [unread.take(), performance.now()];
-      wake();
-      yield event;
-      busy += performance.now() - started;
-      if (busy >= maxBusyTime) {
-        await sleep(0);
-        busy = 0;
-      }
-    }
-  } finally {
-    connection.abort();
-    end();
-    await finished;
   }
 }
 
@@ -1743,6 +977,68 @@ async function* streamCall(transport, name, argument, signal) {
     throw e instanceof MosaikError ? e : Object.assign(noResponse(response.attempt.server, e), { effect: "unknown" });
   }
 }
+
+// javascript/keys.mjs
+var slotLifetime = 3e5;
+var maxSlotScopes = 4096;
+var freeSlots = /* @__PURE__ */ new Map();
+function takeSlot(scope) {
+  for (; ; ) {
+    const slot = freeSlots.get(scope)?.pop();
+    if (!slot) return { scope, name: randomKey(), sequence: 0, age: stopwatch() };
+    if (slot.age() < slotLifetime) return slot;
+  }
+}
+var WriteKey = class {
+  text = "";
+  inSlot = false;
+  // the attempts ask the server to use the slot
+  sent = false;
+  // an attempt has started
+  uncertain = false;
+  // an attempt without a response may have been applied
+  #mayUseSlot;
+  /** @type {RetrySlot | undefined} */
+  #slot;
+  constructor(mayUseSlot = true) {
+    this.#mayUseSlot = mayUseSlot;
+  }
+  /**
+   * Choose the key unless it is already chosen. If it may, it names a slot of the scope.
+   * @param {string} scope
+   */
+  assign(scope) {
+    if (this.text) return;
+    this.text = randomKey();
+    if (!this.#mayUseSlot) return;
+    this.#slot = takeSlot(scope);
+    this.#slot.sequence++;
+    this.text = `mosaik-slot.${this.#slot.name}.${this.#slot.sequence}.${this.text.slice(0, 16)}`;
+    this.inSlot = true;
+  }
+  /**
+   * Make this an ordinary key. For a pinned write, only the form of the key selects the slot.
+   * @param {boolean} pinned
+   */
+  leaveSlot(pinned) {
+    this.inSlot = false;
+    if (pinned) this.text = "plain." + this.text;
+  }
+  /** Keep later writes from using the slot. */
+  discardSlot() {
+    this.#slot = void 0;
+  }
+  /** Let another write use the slot. The key must not be sent afterwards. */
+  release() {
+    const slot = this.#slot;
+    if (!slot) return;
+    this.#slot = void 0;
+    if (freeSlots.size > maxSlotScopes) freeSlots.clear();
+    const free = freeSlots.get(slot.scope) ?? [];
+    free.push(slot);
+    freeSlots.set(slot.scope, free);
+  }
+};
 
 // javascript/leases.mjs
 var maxOutageDelay = 250;
@@ -2220,6 +1516,833 @@ var Admission = class {
       if (!permit.granted || performance.now() >= until) return false;
     }
     return true;
+  }
+};
+
+// javascript/flight.mjs
+var maxInFlight = 10;
+var pinnedWindow = 5e4;
+var replicatedWindow = 3e5;
+var Flight = class {
+  /** @type {Attempt[]} in flight, the oldest first */
+  attempts = [];
+  count = 0;
+  // of the attempts that have started
+  keyAge = stopwatch();
+  // since the first attempt that may have been applied
+  uncertain = false;
+  // an attempt without a response may have been applied
+  retryUntil = Infinity;
+  // no attempt starts later
+  /** @param {APIRequest} request */
+  constructor(request) {
+    this.write = request.method !== "GET";
+    this.delivery = this.write ? request.delivery ?? "replicated" : "repeatable";
+    this.pinned = this.delivery === "pinned";
+    this.key = request.key && this.delivery === "replicated" ? request.key : new WriteKey();
+  }
+  mayBeApplied() {
+    return this.uncertain || this.attempts.length > 0;
+  }
+  /** Report whether a pinned request can still move to another server. */
+  canRepin() {
+    return this.pinned && !this.mayBeApplied();
+  }
+  /**
+   * Report whether another attempt could apply the write twice, as after this process was frozen or suspended.
+   * @param {number} wait
+   */
+  mayHaveLostKey(wait) {
+    return this.key.text !== "" && this.mayBeApplied() && this.keyAge() > this.#keyWindow() + wait;
+  }
+  /**
+   * Return the exception for an aborted signal. The client's own signals have reasons that say nothing about this
+   * write.
+   * @param {unknown} reason
+   */
+  abortError(reason) {
+    return this.write && this.mayBeApplied() ? withUnknownEffect(reason) : reason;
+  }
+  /** @param {Attempt} attempt @param {boolean} [sent] */
+  abandon(attempt, sent = true) {
+    this.attempts.splice(this.attempts.indexOf(attempt), 1);
+    attempt.controller.abort();
+    if (sent && attempt.pin !== "unknown") this.responseLost();
+  }
+  abandonAll() {
+    for (const attempt of [...this.attempts]) this.abandon(attempt);
+  }
+  /** Record that an attempt may have been applied. Retries must then end before the servers forget the key. */
+  responseLost() {
+    if (!this.write || this.uncertain) return;
+    this.uncertain = this.key.uncertain = true;
+    this.retryUntil = performance.now() + this.#keyWindow();
+  }
+  #keyWindow() {
+    return this.pinned ? pinnedWindow : replicatedWindow;
+  }
+};
+
+// javascript/hedges.mjs
+var maxHedgeInterval = 2e3;
+var HedgePermits = class {
+  /** @type {(() => void) | undefined} continues the request once the connections of its abandoned attempts are free */
+  afterReconnect;
+  #cluster;
+  #request;
+  #flight;
+  #plan;
+  #permits = 0;
+  #replaceAfter = maxHedgeInterval;
+  // the age at which a silent attempt ends if permits are scarce
+  /** @param {Cluster} cluster @param {APIRequest} request @param {Flight} flight @param {Plan} plan */
+  constructor(cluster, request, flight, plan) {
+    this.#cluster = cluster;
+    this.#request = request;
+    this.#flight = flight;
+    this.#plan = plan;
+  }
+  /**
+   * Get a permit for another attempt, or replace the latest of the attempts that need none. Return false if the attempt
+   * must wait, because that one may only be slow, or until its connection is free.
+   * @param {number} now
+   */
+  makeRoom(now) {
+    const { admission } = this.#request;
+    const count = this.#flight.attempts.length;
+    if (!admission || count < admission.freeAttempts || count >= maxInFlight) return true;
+    if (admission.limits.hedges.tryAcquire()) {
+      this.#permits++;
+      return true;
+    }
+    const replaced = this.#flight.attempts[admission.freeAttempts - 1];
+    if (now < replaced.started + this.#replaceAfter) {
+      this.#plan.nextAt = now + this.#cluster.link.hedgeDelay();
+      return false;
+    }
+    this.#replaceAfter *= 2;
+    this.#flight.abandon(replaced);
+    this.afterReconnect = () => {
+    };
+    return false;
+  }
+  /** Keep only the permits that the attempts in flight need. */
+  release() {
+    const { admission } = this.#request;
+    if (!admission) return;
+    const needed = Math.max(this.#flight.attempts.length - admission.freeAttempts, 0);
+    for (; this.#permits > needed; this.#permits--) admission.limits.hedges.release();
+  }
+  /**
+   * Yield the permits, because a server has responded that the request must wait for room or for a quorum. Another
+   * attempt may still succeed, so it ends only if it has been silent for long and other calls are queued.
+   * @param {MosaikError} error
+   */
+  letOthersPass(error) {
+    const { admission, isProbe } = this.#request;
+    if (!admission?.mayYield || isProbe || this.#plan.final) return;
+    const needsRoom = error.status === 429;
+    if (this.#flight.attempts.length > 0) {
+      const isSilent = performance.now() >= this.#flight.attempts[0].started + this.#replaceAfter;
+      if (!(isSilent && admission.limits.hasBacklog())) return;
+      this.#replaceAfter *= 2;
+      this.#flight.abandonAll();
+      this.afterReconnect = () => admission.yieldPermits(needsRoom);
+    } else {
+      admission.yieldPermits(needsRoom);
+    }
+    if (needsRoom && !this.#flight.pinned) this.#plan.index = Math.floor(Math.random() * this.#cluster.servers.length);
+  }
+};
+
+// javascript/plan.mjs
+var responseMargin = 500;
+var Plan = class {
+  started = performance.now();
+  nextAt = this.started;
+  margin = 0;
+  // before the deadline, in which no attempt starts
+  final = false;
+  // no further attempt can change the error
+  #cluster;
+  #request;
+  #initialDeadline;
+  /**
+   * @param {Cluster} cluster @param {APIRequest} request @param {number} deadline
+   * @param {boolean} needsSpace makes the first attempt avoid the servers that were full recently
+   */
+  constructor(cluster, request, deadline, needsSpace) {
+    this.#cluster = cluster;
+    this.#request = request;
+    this.deadline = this.#initialDeadline = deadline;
+    this.optional = { ...request.optional };
+    this.index = request.affinity?.server ?? (needsSpace ? cluster.serverWithSpace() : cluster.current);
+    this.pin = cluster.servers[this.index].id;
+    if (request.serverTimeout)
+      this.margin = Math.min(responseMargin + cluster.link.allowance(), (deadline - this.started) / 4);
+  }
+  /** Start the next attempt at once, at this server. @param {Server} server */
+  repeatAt(server) {
+    this.index = this.#cluster.servers.indexOf(server);
+    this.nextAt = performance.now();
+  }
+  /** Move a pinned request to the next server. That is safe only if no attempt can have been applied. */
+  pinNextServer() {
+    this.index = (this.index + 1) % this.#cluster.servers.length;
+    this.pin = this.#cluster.servers[this.index].id;
+  }
+  /** Start no further attempts, and give those in flight some time to succeed. @param {number} wait */
+  finish(wait) {
+    this.final = true;
+    this.deadline = Math.min(this.deadline, performance.now() + wait + this.#cluster.link.allowance());
+  }
+  /**
+   * Restart the default timeout after progress, up to the time that the bodies need at the minimum rate.
+   * @param {Attempt} attempt @param {number} size of the request's body
+   */
+  transferred(attempt, size) {
+    const { timeout, extensible = timeout === void 0, downloadTimeout = 0, shutdown } = this.#request;
+    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed();
+    if (attempt.downloaded && !this.final) this.deadline = Math.max(this.deadline, this.started + downloadTimeout);
+    if (!this.#cluster.defaultTimeout || !extensible || this.final) return;
+    const limit = this.#initialDeadline + (size + attempt.downloaded) / minRate;
+    this.deadline = Math.max(this.deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
+  }
+};
+
+// javascript/request.mjs
+var MustPinError = class extends Error {
+};
+function mayBeDuplicate({ method, query }) {
+  return method !== "GET" && Boolean(query?.step || query?.source);
+}
+
+// javascript/resolver.mjs
+var slowLookup = 200;
+var lookupInterval = 1e3;
+var maxResolvers = 4096;
+var prefetchIdleTime = 20;
+var maxPrefetchDelay = 1e3;
+var Resolver = class {
+  #enabled;
+  #host;
+  /** @type {string[]} of the latest lookup that succeeded, because no failure proves that the name is gone; the first is tried next */
+  #addresses = [];
+  #failed = false;
+  // the latest lookup has failed
+  #inProgress = false;
+  #started = -Infinity;
+  // of the latest lookup
+  #finishedOrSlow = Promise.resolve();
+  // the latest lookup
+  /** @param {string} root the URL of the API */
+  constructor(root) {
+    const { process, document } = (
+      /** @type {any} */
+      globalThis
+    );
+    const { hostname, protocol } = new URL(root);
+    const isNode = !document && Boolean(process?.versions?.node);
+    const isAddress = /^(\[.*|[\d.]+)$/.test(hostname);
+    const verifiesHost = protocol === "https:" && environment("NODE_TLS_REJECT_UNAUTHORIZED") !== "0";
+    this.#host = hostname;
+    this.#enabled = isNode && !isAddress && verifiesHost;
+  }
+  /** Start a lookup, unless one is recent or in progress. The promise is never rejected. */
+  async refresh() {
+    if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
+    [this.#inProgress, this.#started] = [true, performance.now()];
+    let finish = () => {
+    };
+    this.#finishedOrSlow = new Promise((resolve) => finish = resolve);
+    const timer = setTimeout(finish, slowLookup);
+    try {
+      const found = await builtin("util").promisify(builtin("dns").lookup)(this.#host, { all: true });
+      [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
+    } catch {
+      this.#failed = true;
+    }
+    this.#inProgress = false;
+    clearTimeout(timer);
+    finish();
+  }
+  /**
+   * Send a request to the host, or to one of its last addresses if the name server seems to be down.
+   * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
+   */
+  async send(client, url, request) {
+    this.refresh();
+    if (this.#failed && this.#addresses.length > 0) await this.#finishedOrSlow;
+    const down = this.#failed || this.#inProgress && performance.now() > this.#started + slowLookup;
+    const [address] = this.#addresses;
+    if (!down || !address) return client(url, request);
+    try {
+      return await client(url, { ...request, address });
+    } catch (e) {
+      if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
+      throw e;
+    }
+  }
+};
+var resolvers = /* @__PURE__ */ new Map();
+function resolverOf(url) {
+  let resolver = resolvers.get(url);
+  if (!resolver) {
+    if (resolvers.size >= maxResolvers) resolvers.clear();
+    resolvers.set(url, resolver = new Resolver(url));
+  }
+  return resolver;
+}
+var Prefetch = class {
+  /** @type {{url: string}[] | undefined} those that remain to be resolved; undefined before the first request */
+  #servers;
+  /** @type {any} */
+  #idleTimer;
+  /** Record the start of a request. @param {{url: string}[]} servers */
+  postpone(servers) {
+    clearTimeout(this.#idleTimer);
+    if (!this.#servers) this.#schedule(maxPrefetchDelay);
+    this.#servers ??= servers;
+  }
+  /** Record a response. The lookups start unless another request follows. */
+  whenIdle() {
+    clearTimeout(this.#idleTimer);
+    if (this.#servers?.length) this.#idleTimer = this.#schedule(prefetchIdleTime);
+  }
+  /** @param {number} delay */
+  #schedule(delay) {
+    const timer = setTimeout(() => {
+      for (const { url } of this.#servers ?? []) resolverOf(url).refresh();
+      this.#servers = [];
+    }, delay);
+    timer.unref?.();
+    return timer;
+  }
+};
+
+// javascript/space.mjs
+var minFullRejections = 4;
+var fullWait = 3e3;
+var fullAvoidance = 1e4;
+var SpaceSearch = class {
+  #cluster;
+  /** @type {Server[]} the server of each attempt that was rejected for lack of space */
+  #full = [];
+  #deadline = Infinity;
+  // after which such a rejection is final, unless the write is uncertain
+  /** @param {Cluster} cluster */
+  constructor(cluster) {
+    this.#cluster = cluster;
+  }
+  /** @param {Server} server */
+  recordFull(server) {
+    const now = performance.now();
+    server.fullUntil = now + fullAvoidance;
+    this.#full.push(server);
+    this.#deadline = Math.min(this.#deadline, now + fullWait + this.#cluster.link.allowance());
+  }
+  /** Report whether a write that a full server has rejected should be sent to another server. @param {Flight} flight */
+  mayFindSpace(flight) {
+    if (flight.mayBeApplied()) return !flight.pinned;
+    if (performance.now() >= this.#deadline) return false;
+    const count = this.#cluster.servers.length;
+    return count > 1 ? new Set(this.#full).size < count : this.#full.length < minFullRejections;
+  }
+};
+
+// javascript/retries.mjs
+var maxRejections = 20;
+var maxSlotRejections = 8;
+var settleTime = 2500;
+var Retries = class {
+  #cluster;
+  #request;
+  #flight;
+  #plan;
+  #permits;
+  #backoff;
+  #space;
+  /** @type {Set<Server>} servers whose certificates are invalid */
+  #untrusted = /* @__PURE__ */ new Set();
+  /** @type {MosaikError | undefined} of the latest attempt */
+  #error;
+  #rejections = 0;
+  // by servers to which the write is not pinned
+  #slotRejections = 0;
+  #mustPin = false;
+  #reauthenticated = false;
+  /**
+   * @param {Cluster} cluster @param {APIRequest} request @param {Flight} flight @param {Plan} plan
+   * @param {HedgePermits} permits
+   */
+  constructor(cluster, request, flight, plan, permits) {
+    this.#cluster = cluster;
+    this.#request = request;
+    this.#flight = flight;
+    this.#plan = plan;
+    this.#permits = permits;
+    this.#backoff = new Backoff(cluster.servers.length);
+    this.#space = new SpaceSearch(cluster);
+  }
+  /**
+   * Decide what follows an attempt that has ended without a response.
+   * @param {Attempt} attempt @param {unknown} cause
+   * @param {boolean} untrusted the certificate is invalid, and the next attempt trusts the same certificate authorities
+   */
+  connectionFailed(attempt, cause, untrusted) {
+    const { server } = attempt;
+    this.#flight.abandon(attempt, !neverSent(cause));
+    if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#plan.final = true;
+    this.#retry(noResponse(server, cause));
+  }
+  /**
+   * Decide what follows an error response. Return its error if that is the outcome of all attempts.
+   * @param {Attempt} attempt @param {string} responder @param {ParsedResponse} response
+   * @returns {MosaikError | undefined}
+   */
+  rejected({ server, pin, optional, token }, responder, response) {
+    const flight = this.#flight;
+    const plan = this.#plan;
+    const error = this.#responseError(response);
+    const recorded = response.replicated;
+    if (flight.key.inSlot && error.field === "Mosaik-Idempotency")
+      return void this.#slotRejected(server, error, recorded);
+    if (flight.pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
+      return void this.#misdirected(server, responder, error);
+    }
+    if (error.status === 400 && optional.includes(error.field)) {
+      delete plan.optional[error.field];
+      plan.repeatAt(server);
+      return;
+    }
+    if (error.effect === "unknown") flight.responseLost();
+    if (error.status === 401 && this.#cluster.token.reject(token)) {
+      error._body.renewable = this.#cluster.token.accepted;
+      if (error.effect === "none" && !this.#reauthenticated) {
+        [this.#reauthenticated, this.#error, plan.nextAt] = [true, error, performance.now()];
+        if (this.#request.stream && this.#request.affinity) plan.index = this.#cluster.servers.indexOf(server);
+        return;
+      }
+    }
+    const repeatable = !flight.pinned || !error._body.code || error.effect === "none" && error.status !== 504;
+    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401)) {
+      this.#retry(error);
+      return void this.#permits.letOthersPass(error);
+    }
+    error._body.replicated = recorded;
+    if (isFull(error) && !recorded) {
+      this.#space.recordFull(server);
+      if (this.#space.mayFindSpace(flight)) return void this.#retry(error);
+    }
+    this.#cluster.prefer(server);
+    if (recorded || error.effect === "applied" || !flight.write) return error;
+    this.#mustPin = error._body.pin === true;
+    this.#finish(error);
+  }
+  /** Schedule another attempt after a temporary failure. @param {MosaikError} error */
+  #retry(error) {
+    const flight = this.#flight;
+    const plan = this.#plan;
+    if (plan.final && this.#error) return;
+    if (!error.status && this.#error?.status === 507) error = this.#error;
+    this.#error = error;
+    plan.final ||= flight.delivery === "once" && (flight.mayBeApplied() || flight.count >= this.#cluster.servers.length);
+    if (flight.canRepin()) plan.pinNextServer();
+    plan.nextAt = Math.min(plan.nextAt, performance.now() + this.#backoff.delay(error.message));
+  }
+  /** Abandon all attempts, and return the exception for the request. */
+  failure() {
+    const flight = this.#flight;
+    const plan = this.#plan;
+    let error = this.#error;
+    if (!error || flight.attempts.length > 0 && !plan.final && !error.status) {
+      error = noResponse(flight.attempts[0]?.server ?? this.#cluster.servers[plan.index], new Error("timed out"));
+      this.#cluster.respondedAt = -Infinity;
+    }
+    flight.abandonAll();
+    if (this.#mustPin && !flight.uncertain) return new MustPinError();
+    error.effect = flight.uncertain ? "unknown" : "none";
+    return error;
+  }
+  /** Return the error of a response, and record whether it found the collection. @param {ParsedResponse} response */
+  #responseError({ status, body }) {
+    const { reached } = this.#cluster;
+    if (status === 404 && String(body?.message).startsWith("unknown path "))
+      body = {
+        ...body,
+        message: `the server does not support this operation, and may need an upgrade: ${body.message}`
+      };
+    const error = new MosaikError(status, body);
+    if (error.code === "aborted" || isMissing(error)) reached.add(this.#request);
+    else if (mayBeOutage(error) && reached.has(this.#request)) error.code = "unavailable";
+    return error;
+  }
+  /**
+   * Continue without the slot if that is safe.
+   * @param {Server} server @param {MosaikError} error @param {boolean} [spent] no attempt with the slot can take effect
+   */
+  #slotRejected(server, error, spent) {
+    const flight = this.#flight;
+    this.#slotRejections++;
+    const exhausted = this.#slotRejections >= maxSlotRejections;
+    if (!spent) flight.key.discardSlot();
+    if (!spent && (flight.key.uncertain || flight.mayBeApplied())) {
+      if (!flight.key.uncertain && !flight.uncertain) return;
+      flight.responseLost();
+      const message = `${server.url} cannot tell whether the write was applied: ${error.message}`;
+      const failure = new MosaikError(0, { code: "unavailable", message });
+      if (!exhausted) return this.#retry(failure);
+      flight.key.uncertain = false;
+      return this.#finish(failure);
+    }
+    if (spent || exhausted) {
+      for (const attempt of flight.attempts.splice(0)) attempt.controller.abort();
+      flight.key.leaveSlot(flight.pinned);
+    }
+    this.#plan.repeatAt(server);
+  }
+  /**
+   * Handle a write that another server has rejected without applying it.
+   * @param {Server} server @param {string} responder @param {MosaikError} error
+   */
+  #misdirected(server, responder, error) {
+    const flight = this.#flight;
+    const plan = this.#plan;
+    this.#rejections++;
+    if (this.#rejections > 1 && !flight.uncertain) server.balanced = true;
+    if (this.#rejections >= maxRejections) return this.#finish(error);
+    if (flight.canRepin() && (!server.balanced || !plan.pin || this.#rejections % 5 === 0)) plan.pin = responder;
+    if (!this.#request.serverTimeout || this.#error?.status !== 503) this.#error = error;
+    plan.nextAt = performance.now();
+  }
+  /** Make the error final, unless an attempt in flight succeeds. @param {MosaikError} error */
+  #finish(error) {
+    this.#error = error;
+    this.#plan.finish(settleTime);
+  }
+};
+
+// javascript/uploads.mjs
+async function probeUpload({ servers, link }, attempt, uploadTime, signal, send) {
+  const probe = { method: "GET", path: "about", signal, affinity: { server: servers.indexOf(attempt.server) } };
+  let hedgeAfter = uploadTime - link.hedgeDelay();
+  if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
+  await sleep(link.hedgeDelay(), signal);
+  while (!signal.aborted && performance.now() < attempt.uploadUntil) {
+    if (!await send(attempt, { ...probe, hedgeAfter })) break;
+    hedgeAfter = maxSilence + link.allowance();
+    await sleep(heartbeatInterval, signal);
+  }
+  attempt.uploadUntil = 0;
+}
+
+// javascript/attempts.mjs
+var fastHedges = 8;
+var duplicateWait = 1e3;
+var Attempts = class _Attempts {
+  #cluster;
+  #request;
+  #flight;
+  #plan;
+  /** @type {Retries | undefined} Most requests succeed at their first attempt, and need neither this nor permits. */
+  #retries;
+  /** @type {HedgePermits | undefined} */
+  #permits;
+  #body;
+  #size;
+  // of the body
+  #heartbeat;
+  #isPoll;
+  #interval;
+  // between heartbeats
+  #activeAt = 0;
+  // when an attempt last started alone, or received a heartbeat or a part of a successful response
+  #hedges = 0;
+  /** @type {HTTPClient | undefined} */
+  #client;
+  /** @type {{error: unknown} | undefined} ends the request unchanged, as when the token could not be read */
+  #exception;
+  #wake = () => {
+  };
+  /** @type {APIResponse | MosaikError | undefined} the outcome of all attempts */
+  #outcome;
+  /** @type {APIResponse | undefined} the outcome, unless an attempt in flight has applied the write */
+  #duplicate;
+  /** @param {Cluster} cluster @param {APIRequest} request @param {number} deadline */
+  constructor(cluster, request, deadline) {
+    this.#cluster = cluster;
+    this.#request = request;
+    const flight = this.#flight = new Flight(request);
+    this.#body = request.json ?? ("body" in request ? encoded(request.body) : void 0);
+    this.#size = this.#body?.length ?? 0;
+    queryText(request.query ?? {});
+    this.#heartbeat = request.heartbeat || flight.pinned;
+    this.#isPoll = Boolean(this.#heartbeat && request.wait && !flight.pinned);
+    this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
+    this.#plan = new Plan(cluster, request, deadline, flight.write && !flight.pinned && flight.delivery !== "once");
+  }
+  /** @returns {Promise<APIResponse>} */
+  async run() {
+    const { signal, linger = 0, key, affinity, shutdown, admission, isProbe, wait = 0 } = this.#request;
+    const flight = this.#flight;
+    const plan = this.#plan;
+    this.#client = await this.#cluster.client();
+    if (flight.pinned || flight.delivery === "replicated")
+      flight.key.assign(this.#cluster.slotScope(this.#request.path, flight.pinned));
+    const wake = () => this.#wake();
+    const forget = onAbort(signal, wake);
+    shutdown?.listeners.add(wake);
+    if (this.#isPoll) this.#cluster.polls.add(this);
+    let { lag } = this.#request;
+    try {
+      for (; ; ) {
+        if (this.#outcome instanceof MosaikError) throw this.#outcome;
+        if (this.#outcome) return this.#outcome;
+        if (this.#exception) throw this.#exception.error;
+        if (this.#permits?.afterReconnect) {
+          await connectionReplaced();
+          this.#permits.afterReconnect();
+          this.#permits.afterReconnect = void 0;
+          continue;
+        }
+        if (shutdown?.started) lag ??= new LagMeter();
+        if (lag) this.#excludeLag(lag.check());
+        const now = performance.now();
+        if (shutdown) plan.deadline = Math.min(plan.deadline, shutdown.deadline(plan.started + wait));
+        const stopAt = signal?.aborted ? plan.started + linger : Infinity;
+        if (now >= stopAt || signal?.aborted && flight.attempts.length === 0) throw flight.abortError(signal?.reason);
+        const stallsAt = shutdown?.stallsAt() ?? Infinity;
+        if (now >= stallsAt) throw this.#getRetries().failure();
+        const uploadUntil = flight.attempts.at(-1)?.uploadUntil ?? 0;
+        const earliest = Math.max(plan.nextAt, uploadUntil);
+        const tooLate = earliest > Math.min(flight.retryUntil, plan.deadline - plan.margin);
+        const due = plan.final || tooLate ? Infinity : earliest;
+        this.#permits?.release();
+        const nextAt = now >= due && this.#awaitsToken() ? plan.deadline : due;
+        if (now >= nextAt && nextAt === due) {
+          if (flight.mayHaveLostKey(wait)) plan.final = true;
+          else if (admission?.hasYielded && !isProbe) {
+            plan.final = !await admission.resume(plan.deadline).catch(() => false);
+            lag?.skip();
+          } else if (flight.attempts.length === 0 || this.#getPermits().makeRoom(now)) this.#start(this.#client);
+          continue;
+        }
+        const until = Math.min(plan.deadline, Math.max(this.#silenceLimit(), uploadUntil));
+        if (now >= until || due === Infinity && flight.attempts.length === 0) throw this.#getRetries().failure();
+        await new Promise((resolve) => {
+          const checkAt = lag ? now + lagCheckInterval : Infinity;
+          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt, checkAt) - now, wake);
+          this.#wake = () => resolve(cancel());
+        });
+      }
+    } catch (e) {
+      if (this.#duplicate) return this.#duplicate;
+      throw e;
+    } finally {
+      forget();
+      shutdown?.listeners.delete(wake);
+      this.#cluster.polls.delete(this);
+      if (affinity && signal?.aborted && flight.attempts.length > 0)
+        affinity.server = this.#cluster.servers.indexOf(flight.attempts[0].server);
+      for (const attempt of flight.attempts.splice(0)) attempt.controller.abort();
+      this.#permits?.release();
+      if (flight.key !== key) flight.key.release();
+      if (admission?.limits.hasQueue()) await connectionReusable();
+    }
+  }
+  #getRetries() {
+    return this.#retries ??= new Retries(this.#cluster, this.#request, this.#flight, this.#plan, this.#getPermits());
+  }
+  #getPermits() {
+    return this.#permits ??= new HedgePermits(this.#cluster, this.#request, this.#flight, this.#plan);
+  }
+  /** Postpone the time limits of the request and of the releases that are queued behind it. @param {number} lag */
+  #excludeLag(lag) {
+    if (lag === 0) return;
+    this.#plan.started += lag;
+    this.#plan.deadline += lag;
+    this.#request.admission?.restartQueueTimeout();
+  }
+  /** Report whether the token is being read, and wake the request afterwards. */
+  #awaitsToken() {
+    const reading = this.#cluster.token.refresh();
+    reading?.catch((error) => this.#exception = { error }).then(() => this.#wake());
+    return reading !== void 0;
+  }
+  /** @param {HTTPClient} client */
+  #start(client) {
+    const { servers, link } = this.#cluster;
+    const flight = this.#flight;
+    const plan = this.#plan;
+    const server = servers[plan.index];
+    if (!flight.pinned) plan.index = (plan.index + 1) % servers.length;
+    if (flight.attempts.length >= maxInFlight) flight.abandon(flight.attempts[1]);
+    const started = performance.now();
+    if (flight.attempts.length > 0) {
+      this.#hedges++;
+      link.quickBody = smallBody;
+    } else {
+      this.#activeAt = started;
+    }
+    flight.count++;
+    flight.key.sent = true;
+    const large = this.#size > (flight.pinned ? smallBody : link.quickBody);
+    if (!flight.mayBeApplied()) flight.keyAge = stopwatch();
+    plan.nextAt = started + this.#allowedSilence(server);
+    const headers = this.#headers();
+    const pin = headers["Mosaik-Server"] ?? "";
+    const attempt = {
+      server,
+      controller: new AbortController(),
+      started,
+      pin,
+      optional: Object.keys(plan.optional),
+      token: this.#cluster.token.value,
+      first: flight.count === 1,
+      uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
+      downloaded: 0
+    };
+    flight.attempts.push(attempt);
+    const exchange = this.#exchange(client, attempt, headers).finally(() => this.#wake());
+    if (large) {
+      const ended = new AbortController();
+      exchange.finally(() => ended.abort());
+      const send = this.#sendProbe.bind(this);
+      probeUpload(this.#cluster, attempt, this.#uploadTime(), ended.signal, send).then(() => this.#wake());
+    }
+  }
+  /**
+   * Send a probe, and report whether its first attempt has won, which counts as progress of the upload.
+   * @param {Attempt} upload @param {APIRequest} probe
+   */
+  async #sendProbe(upload, probe) {
+    const { admission } = this.#request;
+    const attempts = new _Attempts(this.#cluster, { ...probe, admission, isProbe: true }, upload.uploadUntil);
+    const response = await attempts.run().catch(() => void 0);
+    if (!response?.attempt.first) return false;
+    this.#plan.transferred(upload, this.#size);
+    return true;
+  }
+  #headers() {
+    const { key, pinned } = this.#flight;
+    const headers = { ...this.#request.headers };
+    if (this.#cluster.token.value) headers.Authorization = "Bearer " + this.#cluster.token.value;
+    if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(this.#interval);
+    if (this.#body !== void 0) {
+      headers["Content-Type"] = "application/json";
+      headers["Mosaik-Values"] = "json";
+    }
+    const where = key.inSlot ? "slot" : "replicated";
+    if (key.text) headers["Idempotency-Key"] = key.text;
+    if (pinned) headers["Mosaik-Server"] = this.#plan.pin || "unknown";
+    else if (key.text) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": where });
+    return headers;
+  }
+  /** Return how long the attempts in flight may be silent before another one starts. @param {Server} server */
+  #allowedSilence(server) {
+    const { delivery, pinned } = this.#flight;
+    if (delivery === "once" || pinned && !server.balanced) return Infinity;
+    const doublings = pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
+    const base = Math.max(this.#cluster.link.hedgeDelay(), this.#request.hedgeAfter ?? 0);
+    const delay = Math.max(Math.min(base * 2 ** doublings, maxHedgeInterval), base);
+    return delay + (this.#heartbeat ? this.#interval : this.#request.wait ?? 0) + this.#uploadTime();
+  }
+  /**
+   * Restart the allowed silence, because a TLS handshake has advanced. A second handshake would only slow it down.
+   * @param {Attempt} attempt
+   */
+  #postponeHedge(attempt) {
+    if (!this.#flight.attempts.includes(attempt)) return;
+    this.#plan.nextAt = Math.max(this.#plan.nextAt, performance.now() + this.#allowedSilence(attempt.server));
+  }
+  #uploadTime() {
+    return this.#size / 1e3;
+  }
+  /** Return when a pinned request gives up its silent server, so that the program can continue at another. */
+  #silenceLimit() {
+    const watched = this.#flight.pinned && this.#heartbeat && this.#cluster.hasAlternatives();
+    if (!watched || this.#flight.attempts.length === 0) return Infinity;
+    return this.#activeAt + heartbeatInterval + maxSilence + this.#cluster.link.allowance() + this.#uploadTime();
+  }
+  /**
+   * Send one attempt and record its result. It does nothing further once the attempt has been abandoned.
+   * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
+   */
+  async #exchange(client, attempt, headers) {
+    const { method, path, query, stream, wait, serverTimeout } = this.#request;
+    const { server, controller } = attempt;
+    const flight = this.#flight;
+    const plan = this.#plan;
+    const left = Math.max(plan.deadline - plan.margin - attempt.started, 1);
+    const timeout = serverTimeout ? { timeout: Math.min(serverTimeout, left) } : {};
+    let http, result;
+    try {
+      const url = server.url + path + queryText({ ...query, ...plan.optional, ...timeout });
+      http = await resolverOf(server.url).send(client, url, {
+        method,
+        headers,
+        body: this.#body,
+        signal: controller.signal,
+        onHandshake: () => this.#postponeHedge(attempt)
+      });
+      result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
+    } catch (e) {
+      if (isForFramework(e) && (attempt.first || !flight.write)) return void (this.#exception = { error: e });
+      if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
+      if (!flight.attempts.includes(attempt)) return;
+      return this.#getRetries().connectionFailed(attempt, e, isUntrusted(e) && this.#client === client);
+    }
+    if (this.#outcome || !flight.attempts.includes(attempt)) return;
+    flight.attempts.splice(flight.attempts.indexOf(attempt), 1);
+    const responder = http.header("mosaik-server");
+    server.id = responder || server.id;
+    if (!wait && (result.status < 300 || result.status === 404))
+      this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
+    else if (stream && result.status === 200) this.#cluster.link.recordWait(attempt.started);
+    if (result.status >= 300) {
+      this.#outcome = this.#getRetries().rejected(attempt, responder, result);
+      return;
+    }
+    this.#cluster.reached.add(this.#request);
+    this.#cluster.token.accepted = true;
+    this.#cluster.prefetch.whenIdle();
+    this.#cluster.prefer(server);
+    const response = { value: result.body, http, attempt, repeated: flight.mayBeApplied() };
+    if (flight.attempts.length > 0 && mayBeDuplicate(this.#request) && result.body?.duplicate) {
+      this.#duplicate = response;
+      plan.finish(duplicateWait);
+    } else {
+      this.#outcome = response;
+    }
+  }
+  /**
+   * Read a body. While an attempt receives a successful response or heartbeats, those that are not ahead of it are
+   * abandoned.
+   * @param {Attempt} attempt @param {HTTPResponse} http
+   */
+  async #read(attempt, http) {
+    const flight = this.#flight;
+    const plan = this.#plan;
+    const decoder = new TextDecoder();
+    for (let text = ""; ; ) {
+      const part = await http.read();
+      if (!part) return text + decoder.decode();
+      text += decoder.decode(part, { stream: true });
+      if (text.length > maxResponseLength) throw new Error(`the response exceeds ${maxResponseLength} characters`);
+      if (text.length > smallBody) attempt.downloaded = text.length;
+      if (http.status !== 200 || !flight.attempts.includes(attempt) || mayBeDuplicate(this.#request)) continue;
+      for (const other of flight.attempts.filter((a) => a !== attempt && a.downloaded <= attempt.downloaded))
+        flight.abandon(other);
+      this.#hedges = 0;
+      this.#activeAt = performance.now();
+      plan.nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
+      if (attempt.downloaded) {
+        plan.nextAt += Math.min(this.#activeAt - attempt.started, maxSilence);
+        this.#request.onProgress?.(text);
+      }
+      attempt.uploadUntil = 0;
+      plan.transferred(attempt, this.#size);
+    }
   }
 };
 

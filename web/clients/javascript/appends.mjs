@@ -7,7 +7,7 @@ import { isTemporary, MosaikError, withUnknownEffect } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { connectionReusable } from "./platform.mjs";
 import { onAbort } from "./signals.mjs";
-/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 // These limits keep a batch far below the limit of an append, and its upload short on a slow link.

@@ -6,8 +6,8 @@ import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
 import { builtin, defaultClient, environment, privateCAClient } from "./platform.mjs";
 import { Prefetch } from "./resolver.mjs";
-/** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
 const freshResponse = 1000; // how long a response shows that its server is alive

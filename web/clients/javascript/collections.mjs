@@ -7,11 +7,11 @@ import { withLease } from "./leases.mjs";
 import { awaitPermits, Permit } from "./limits.mjs";
 import { interruptible, signalOf } from "./signals.mjs";
 import { StepTransport } from "./transport.mjs";
-/** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Event, FollowOptions } from "./events.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
-/** @import { StepUses } from "./steps.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
+/** @import { StepUses } from "./steps.mjs" */
 /** @import { StepQuery, Transport } from "./transport.mjs" */
 
 const maxTurnWait = 1000; // after which an update tries out of turn, because another one's function may be blocked

@@ -1,12 +1,13 @@
 // Event streams: subscriptions that resume at any server, and the responses of streaming functions.
 
-import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
 import { isTemporary, MosaikError, rejectUnknownOptions } from "./errors.mjs";
 import { latestEvents } from "./latest.mjs";
+import { maxSilence } from "./link.mjs";
+import { maxResponseLength, noResponse } from "./responses.mjs";
 import { interruptible, onAbort } from "./signals.mjs";
 import { Backoff, sleep, watchdog } from "./timing.mjs";
-/** @import { APIRequest, APIResponse } from "./attempts.mjs" */
+/** @import { APIRequest, APIResponse } from "./request.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 const maxReconnects = 20; // to reach a certain server through a load balancer

@@ -4,7 +4,7 @@ import { examinable, hasCode, isInterruption, isTemporary, MosaikError, rejectUn
 import { WriteKey } from "./keys.mjs";
 import { onAbort, unlessAborted } from "./signals.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
-/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 const maxOutageDelay = 250; // between two requests, each of which has its own backoff; a longer one would delay a stop

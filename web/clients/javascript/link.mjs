@@ -1,5 +1,7 @@
 // What a client has measured about the link to its servers.
 
+export const heartbeatInterval = 400;
+export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
 export const smallBody = 8192; // bytes that cross any supported link within the hedge delay
 export const minRate = 8; // bytes per millisecond below which a transfer counts as stalled
 const minHedgeDelay = 300;

@@ -15,13 +15,13 @@ import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
 import { StepTransport, PoolTransport, Transport } from "./transport.mjs";
 /** @import { Loss } from "./batches.mjs" */
-/** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
+/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
-/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { StepQuery } from "./transport.mjs" */
 
 /**

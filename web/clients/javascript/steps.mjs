@@ -12,7 +12,7 @@ import {
   StepReusedError,
 } from "./errors.mjs";
 import { checkReturned } from "./handlers.mjs";
-/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 /** @import { StepQuery } from "./transport.mjs" */
 
 /**

@@ -1,18 +1,19 @@
 // Sends requests, and polls for jobs and locks.
 
 import { Admission } from "./admission.mjs";
-import { Attempts, MustPinError } from "./attempts.mjs";
+import { Attempts } from "./attempts.mjs";
 import { encoded, queryText } from "./encoding.mjs";
 import { hasCode, invalid, isTemporary, MosaikError, TrimmedError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
+import { MustPinError } from "./request.mjs";
 import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
 import { Backoff, LagMeter, sleep, stopwatch } from "./timing.mjs";
 import { Wait } from "./waits.mjs";
-/** @import { Existence } from "./existence.mjs" */
 /** @import { Lane } from "./admission.mjs" */
-/** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
+/** @import { Existence } from "./existence.mjs" */
+/** @import { APIRequest, APIResponse } from "./request.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 
 /** @typedef {Record<string, string>} StepQuery */

@@ -1,8 +1,8 @@
 import { Token } from "./credentials.mjs";
 import { Link } from "./link.mjs";
 import { Prefetch } from "./resolver.mjs";
-import type { APIRequest } from "./attempts.mjs";
 import type { HTTPClient } from "./platform.mjs";
+import type { APIRequest } from "./request.mjs";
 export type ConnectOptions = {
     /**
      * a function is called again after a server has rejected

@@ -1,8 +1,8 @@
-import type { APIRequest } from "./attempts.mjs";
 import type { Event, FollowOptions } from "./events.mjs";
 import type { HeldLock, LockOptions } from "./leases.mjs";
-import type { StepUses } from "./steps.mjs";
+import type { APIRequest } from "./request.mjs";
 import type { CallOptions, ExtraOptions } from "./signals.mjs";
+import type { StepUses } from "./steps.mjs";
 import type { StepQuery, Transport } from "./transport.mjs";
 export type Outcome = {
     value: any;

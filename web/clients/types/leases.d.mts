@@ -1,4 +1,4 @@
-import type { APIRequest } from "./attempts.mjs";
+import type { APIRequest } from "./request.mjs";
 import type { Transport } from "./transport.mjs";
 export type HeldLock = {
     /**

@@ -1,3 +1,5 @@
+export declare const heartbeatInterval = 400;
+export declare const maxSilence = 2000;
 export declare const smallBody = 8192;
 export declare const minRate = 8;
 /** Derives waiting times from earlier responses. */

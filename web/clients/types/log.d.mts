@@ -1,12 +1,12 @@
 import { Transport } from "./transport.mjs";
 import type { Loss } from "./batches.mjs";
-import type { APIRequest } from "./attempts.mjs";
 import type { JobPolicy } from "./config.mjs";
 import type { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs";
 import type { LockOptions } from "./leases.mjs";
+import type { APIRequest } from "./request.mjs";
+import type { CallOptions, ExtraOptions } from "./signals.mjs";
 import type { BatchHandler, StageOptions } from "./stage.mjs";
 import type { StepUses } from "./steps.mjs";
-import type { CallOptions, ExtraOptions } from "./signals.mjs";
 import type { StepQuery } from "./transport.mjs";
 export type Position = number | string | Date;
 export type Span = {

@@ -1,5 +1,5 @@
 import { MosaikError } from "./errors.mjs";
-import type { APIRequest } from "./attempts.mjs";
+import type { APIRequest } from "./request.mjs";
 import type { StepQuery } from "./transport.mjs";
 export type Step = <T extends {
     _forStep(query: StepQuery, steps: StepUses): T;
@@ -34,7 +34,7 @@ export type StepUse = {
      */
     unknown?: boolean;
 };
-/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { APIRequest } from "./request.mjs" */
 /** @import { StepQuery } from "./transport.mjs" */
 /**
  * @typedef {<T extends {_forStep(query: StepQuery, steps: StepUses): T}>(target: T, name: string) => T} Step

@@ -1,14 +1,14 @@
 import { Shutdown } from "./shutdown.mjs";
 import { Wait } from "./waits.mjs";
-import type { Existence } from "./existence.mjs";
-import type { APIRequest, APIResponse } from "./attempts.mjs";
 import type { Cluster } from "./cluster.mjs";
+import type { Existence } from "./existence.mjs";
+import type { APIRequest, APIResponse } from "./request.mjs";
 import type { StepUses } from "./steps.mjs";
 export type StepQuery = Record<string, string>;
-/** @import { Existence } from "./existence.mjs" */
 /** @import { Lane } from "./admission.mjs" */
-/** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
+/** @import { Existence } from "./existence.mjs" */
+/** @import { APIRequest, APIResponse } from "./request.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @typedef {Record<string, string>} StepQuery */
 export declare const maxWait = 25000;

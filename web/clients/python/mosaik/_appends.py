@@ -13,10 +13,10 @@ import enum
 import threading
 import time
 
-from ._attempts import Request
 from ._errors import Error, is_temporary
 from ._keys import WriteKey
 from ._limits import blocks_event_loop
+from ._request import Request
 from ._runtime import Flag, Latch, Runtime, process_id
 from ._transport import Transport
 

@@ -9,13 +9,14 @@ import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from ._attempts import Affinity, Backoff, Delivery, Request, StoppedError
+from ._backoff import Backoff
 from ._claimed_job import AsyncJob, JobClaimer
 from ._downloads import MAX_BATCH, JobDownload
 from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
 from ._failures import worker_header
 from ._handlers import complete_job
+from ._request import Affinity, Delivery, Request, StoppedError
 from ._runtime import Flag, Latch, Stopwatch
 
 _MAX_BATCHED_RESULT = 4096  # bytes

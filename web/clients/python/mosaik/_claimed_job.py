@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Any, Protocol
 
-from ._attempts import Delivery, Request
 from ._downloads import JobDownload
 from ._encoding import encoded, parameters
 from ._errors import (
@@ -27,6 +26,7 @@ from ._existence import Existence
 from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._leases import Claim
+from ._request import Delivery, Request
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._steps import StepUses
 from ._transport import Transport

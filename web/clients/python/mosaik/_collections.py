@@ -10,12 +10,12 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from typing import Any
 
 from ._admission import Lane
-from ._attempts import Delivery, Request
 from ._encoding import consistency, duration_string, encoded, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, subscribe
 from ._limits import Permit, blocks_event_loop
 from ._locks import AsyncEntryLease
+from ._request import Delivery, Request
 from ._transport import Transport
 
 _CONSUMER_WAIT = 10.0  # seconds that one attempt of a send waits for a consumer that starts late

@@ -7,9 +7,9 @@ import time
 from collections.abc import Callable
 
 from ._admission import Lane
-from ._attempts import Delivery, Request
 from ._encoding import encoded, parameters
 from ._errors import Error
+from ._request import Delivery, Request
 from ._transport import Transport
 
 MAX_BATCH = 64  # claims of a request, and also its completions and its renewals

@@ -8,11 +8,13 @@ import time
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import Any
 
-from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Response, StoppedError
+from ._backoff import Backoff
 from ._encoding import parameters, quoted
 from ._errors import Error, is_temporary, response_error
 from ._http import Exchange
 from ._latest import UnreadEvents
+from ._link import MAX_SILENCE
+from ._request import Affinity, Delivery, Request, Response, StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Runtime, process_id
 from ._transport import Transport
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ._attempts import Backoff, Delivery, Request
+from ._backoff import Backoff
 from ._callables import call_guarded, check_callable
 from ._encoding import parameters, quoted
 from ._errors import Error, error_message, is_missing, is_temporary, log_failure, logger
@@ -13,6 +13,7 @@ from ._failures import worker_header
 from ._leases import Claim
 from ._libraries import usable_connections
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
+from ._request import Delivery, Request
 from ._runtime import Flag, HandlerCanceledError, Stopwatch, exit_if_forked, process_id
 from ._shutdown import Shutdown
 from ._transport import MAX_WAIT, Transport

@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from typing import Any
 
 from ._admission import Lane
-from ._attempts import Request
 from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
 from ._collections import AsyncCollection, Outcome
@@ -19,6 +18,7 @@ from ._errors import Error, JobFailedError, is_temporary
 from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._pool import StopEvent
+from ._request import Request
 from ._transport import MAX_WAIT
 from ._waits import Wait
 

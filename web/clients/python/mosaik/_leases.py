@@ -7,9 +7,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from ._admission import Lane
-from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._backoff import Backoff
 from ._encoding import parameters
 from ._errors import Error, is_temporary, logger
+from ._request import Delivery, Request, StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Stopwatch, process_id
 from ._transport import Transport
 

@@ -2,6 +2,8 @@
 
 import time
 
+HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
+MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
 SMALL_BODY = 8192  # bytes that cross any supported link within the hedge delay
 MIN_RATE = 8000  # bytes per second below which a transfer counts as stalled
 _MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds, unless the round trip requires more

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 from types import TracebackType
 from typing import Any, cast
 
-from ._attempts import Request
 from ._errors import Error, is_interruption, logger
 from ._existence import Existence
 from ._leases import Claim
+from ._request import Request
 from ._runtime import AsyncFlag, Flag, process_id
 from ._transport import Transport
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from ._admission import Lane
 from ._appends import append_shared
-from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._backoff import Backoff
 from ._claimed_job import AsyncJob
 from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, is_missing, logger, response_error
@@ -26,6 +26,7 @@ from ._jobs import AsyncJobSource
 from ._leases import Claim
 from ._locks import AsyncLease, Holding
 from ._pool import StopEvent
+from ._request import Delivery, Request, StoppedError
 from ._runtime import AsyncFlag, Flag
 from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage

@@ -10,7 +10,6 @@ import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any
 
-from ._attempts import Delivery, Request
 from ._cluster import Cluster
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream
 from ._config import CollectionInfo, JobPolicy, config_body, parse_collection
@@ -22,6 +21,7 @@ from ._jobs import AsyncQueue
 from ._locks import AsyncLease
 from ._log import AsyncLog
 from ._pool import StopEvent
+from ._request import Delivery, Request
 from ._runtime import ASYNCIO
 from ._transport import Transport
 

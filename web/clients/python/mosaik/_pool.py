@@ -7,8 +7,8 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from ._attempts import StoppedError
 from ._greenlets import stop_if_copied
+from ._request import StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Runtime
 from ._shutdown import Shutdown
 

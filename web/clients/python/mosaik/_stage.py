@@ -8,11 +8,12 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
-from ._attempts import Backoff, StoppedError
+from ._backoff import Backoff
 from ._errors import Error, is_interruption, is_temporary, logger, needs_split
 from ._leases import Claim
 from ._libraries import usable_connections
 from ._pool import StopEvent
+from ._request import StoppedError
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, exit_if_forked
 from ._shutdown import DEFAULT_GRACE_PERIOD, Shutdown
 from ._steps import StepUses

@@ -8,9 +8,9 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from ._attempts import Delivery, Request, Response
 from ._cluster import Cluster
 from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, needs_split
+from ._request import Delivery, Request, Response
 from ._runtime import process_id
 from ._transport import Transport
 

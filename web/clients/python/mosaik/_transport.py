@@ -8,12 +8,14 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._admission import Admission, Lane
-from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
+from ._attempts import Attempts
+from ._backoff import Backoff
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import MAX_CACHED_PATHS, parameters
 from ._errors import Error, TrimmedError, is_temporary, logger
 from ._existence import Existence
 from ._keys import WriteKey
+from ._request import Affinity, Delivery, MustPinError, Request, Response
 from ._runtime import Flag, Stopwatch
 from ._shutdown import Shutdown
 from ._waits import Wait

@@ -11,10 +11,10 @@ import math
 import time
 
 from ._admission import Lane
-from ._attempts import StoppedError
 from ._errors import Error
 from ._http import close_unused_pools
 from ._limits import Limits, Permit, blocks_event_loop
+from ._request import StoppedError
 from ._runtime import Flag, Runtime
 
 _MAX_LONG_POLLS = 200

@@ -18,9 +18,9 @@ from celery.utils.functional import _regen
 from kombu.exceptions import EncodeError, OperationalError
 from kombu.utils.encoding import bytes_to_str
 
-from .._attempts import Request
 from .._encoding import encoded, parameters
 from .._errors import Error, is_missing, is_temporary, logger
+from .._request import Request
 from ._chords import Chord
 from ._publishers import call, chord_patience
 from ._store import MAX_BATCH_BYTES, MAX_VALUE_BYTES, open_store, too_large

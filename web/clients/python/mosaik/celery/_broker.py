@@ -18,10 +18,10 @@ from kombu import Consumer
 from kombu.transport import TRANSPORT_ALIASES, base, virtual
 from kombu.utils import json
 
-from .._attempts import Request
 from .._encoding import encoded
 from .._errors import Error, logger
 from .._keys import random_key
+from .._request import Request
 from .._runtime import process_id
 from ._claims import Claims, Lease
 from ._gate import Gate

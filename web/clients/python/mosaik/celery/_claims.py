@@ -15,12 +15,12 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from .._admission import Lane
-from .._attempts import Delivery, Request
 from .._downloads import JobDownload
 from .._encoding import encoded, parameters
 from .._errors import Error, logger
 from .._failures import worker_header
 from .._keys import WriteKey, random_key
+from .._request import Delivery, Request
 from .._runtime import Flag, Stopwatch, process_id, run_blocking
 from .._transport import MAX_WAIT
 from ._inbox import Inbox

@@ -14,13 +14,14 @@ from typing import Any
 
 from celery.exceptions import ImproperlyConfigured
 
-from .._attempts import Backoff, Request, Response, StoppedError
+from .._backoff import Backoff
 from .._blocking import connect
 from .._blocking_collections import Map
 from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
 from .._events import resumable_events
 from .._keys import WriteKey
+from .._request import Request, Response, StoppedError
 from .._runtime import Flag, iterate_blocking, run_blocking
 from .._transport import Transport
 

@@ -10,10 +10,10 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .._attempts import Request
 from .._encoding import encoded
 from .._errors import logger
 from .._keys import random_key
+from .._request import Request
 from .._runtime import POLL_INTERVAL, Flag
 from ._inbox import Inbox
 from ._store import MAX_BATCH_BYTES, Store, start_thread

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import Any
 
 from .._admission import Lane
-from .._attempts import Request
 from .._encoding import parameters
 from .._errors import Error
+from .._request import Request
 from ._store import Store, start_thread
 
 # After an outage, a task gets as long to finish as its limit was postponed, within these bounds in seconds.
