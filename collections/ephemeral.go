@@ -14,7 +14,8 @@ import (
 // the previous owner has noticed, or until that lease has expired.
 //
 // After [ErrOutcomeUnknown], the entry may exist, but it is never renewed and is released in the background. The encoded key is
-// limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency keys.
+// limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency
+// keys.
 //
 // See docs/guide/locks.md for the manual.
 func (m *Map[K, V]) PutEphemeral(ctx context.Context, key K, value V) (lease *Lease, ok bool, err error) {

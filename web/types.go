@@ -33,8 +33,8 @@ func (c *call) ensureTypes(ctx context.Context) error {
 	})
 }
 
-// declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
-// declareTimeout. It updates h.types.
+// declareTypes declares the types that choose returns, unless the collection has types or a program declares them
+// within declareTimeout. It updates h.types.
 func (h *heldCollection) declareTypes(ctx context.Context, net *mosaik.Network, choose func() (jsoncollection.ClientOpener, error)) error {
 	for start := time.Now(); h.untyped(); {
 		if time.Since(start) < declareTimeout && seesPrograms(net) {

@@ -1,4 +1,5 @@
-// Chart draws the ratios at the top of the manual's performance page from the tables of that page and of bench/README.md:
+// Chart draws the ratios at the top of the manual's performance page from the tables of that page and of
+// bench/README.md:
 //
 //	cd bench && go run ./chart
 package main

@@ -124,8 +124,8 @@ func printError(ctx context.Context, err error) {
 	chans.WaitGrace(ctx, time.Second, chans.Go(func() { fmt.Fprintln(os.Stderr, "mosaik:", text) }))
 }
 
-// rootCommandFor is like rootCommand, but omits the other subcommands if args select a collection. Scripts run those commands
-// in loops, and defining all flags takes several milliseconds.
+// rootCommandFor is like rootCommand, but omits the other subcommands if args select a collection. Scripts run those
+// commands in loops, and defining all flags takes several milliseconds.
 func rootCommandFor(args []string) *cobra.Command {
 	if len(args) > 0 {
 		if build := collectionCommands()[args[0]]; build != nil {
@@ -136,8 +136,8 @@ func rootCommandFor(args []string) *cobra.Command {
 	return rootCommand()
 }
 
-// delayFirstGC raises the heap size that starts the first garbage collection from 4 MiB to 16 MiB, so that a short command
-// exits without one. Later collections run as usual.
+// delayFirstGC raises the heap size that starts the first garbage collection from 4 MiB to 16 MiB, so that a short
+// command exits without one. Later collections run as usual.
 func delayFirstGC() {
 	if os.Getenv("GOGC") != "" {
 		return

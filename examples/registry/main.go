@@ -1,5 +1,5 @@
-// Command registry is a service registry with a leader, as programs build it on etcd. Start a server, and then any number of
-// instances, each in its own terminal:
+// Command registry is a service registry with a leader, as programs build it on etcd. Start a server, and then any
+// number of instances, each in its own terminal:
 //
 //	mosaik node "example registry" --in-memory --members 1 --map services
 //	go run ./examples/registry 10.0.0.1:8080

@@ -12,9 +12,9 @@ import (
 
 // Package collections assigns these hooks. opts is a []collections.Option, and kind is named as in collections.Status.
 var (
-	// Passive returns a collections.Option for the clients of the command and of HTTP servers. At a local replica, such a
-	// client deduplicates a write only if the caller gives it an identity. A passive handle ignores options for other kinds
-	// and roles, because its opener passes the same options to all.
+	// Passive returns a collections.Option for the clients of the command and of HTTP servers. At a local replica, such
+	// a client deduplicates a write only if the caller gives it an identity. A passive handle ignores options for other
+	// kinds and roles, because its opener passes the same options to all.
 	Passive func() any
 
 	// Gateway returns a collections.Option for a client that writes on behalf of unrelated callers. The client does not

@@ -21,8 +21,9 @@ var (
 	// GroupAccess returns the access for a groups.Key, the signature of a state machine and a []groups.Option.
 	GroupAccess func(key any, signature id.ID, opts any) (groupaccess.Access, error)
 
-	// RestoreGroup is like groups.RestoreAll for the file of one group, which it reads from r. If group is zero, it uses
-	// the group id in the backup. The leases in the backup of a collection stay valid unless r is a [rollback.Reader].
+	// RestoreGroup is like groups.RestoreAll for the file of one group, which it reads from r. If group is zero, it
+	// uses the group id in the backup. The leases in the backup of a collection stay valid unless r is a
+	// [rollback.Reader].
 	RestoreGroup func(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (rollback.Restored, error)
 )
 

@@ -73,8 +73,8 @@ func (e *exportElement) parse(line []byte) error {
 	return nil
 }
 
-// parsePlain reports whether line is an object with no other members than a priority, a key and a value, and stores them in
-// e. It is several times as fast as a json.Decoder.
+// parsePlain reports whether line is an object with no other members than a priority, a key and a value, and stores
+// them in e. It is several times as fast as a json.Decoder.
 func (e *exportElement) parsePlain(line []byte) bool {
 	object, err := jsonvalue.Check(line)
 	if err != nil || !object.IsObject() {

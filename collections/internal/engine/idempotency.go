@@ -39,7 +39,7 @@ type WriteID struct {
 	step  *replica.StepMark
 	call  *stepCall
 	input Input
-	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
+	// fingerprint replaces the digest of the request, unless it is nil; see writeid.WithFingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Identity.Tentative; see writeid.Tentative.
 	tentative bool

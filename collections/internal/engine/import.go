@@ -158,8 +158,8 @@ func importedValue(t *coding.Types, typ, data string) (_ replica.Text, err error
 	return replica.Text(data), err
 }
 
-// maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte
-// can include all field names of a type, but the codec limits it to about 1 KiB.
+// maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded
+// byte can include all field names of a type, but the codec limits it to about 1 KiB.
 func maxExportLine(keyType, valueType string) int {
 	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100, math.MaxInt/groups.MaxCallBytes)
 }

@@ -179,9 +179,9 @@ func (srv *server) handleCall(f *wire.Frame, b *binding) error {
 	return nil
 }
 
-// appendPart appends a part to a message that lacks missing bytes, including the part. The capacity is at most twice the
-// received bytes, whatever size the peer has announced. It doubles, because the smaller steps of append would copy a
-// large message five times.
+// appendPart appends a part to a message that lacks missing bytes, including the part. The capacity is at most twice
+// the received bytes, whatever size the peer has announced. It doubles, because the smaller steps of append would copy
+// a large message five times.
 func appendPart(body, part []byte, missing int) []byte {
 	if received := len(body) + len(part); body == nil || received > cap(body) {
 		body = append(make([]byte, 0, min(len(body)+missing, 2*received)), body...)

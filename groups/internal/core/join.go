@@ -172,8 +172,8 @@ func (j *joiner) next() joinStep {
 	return stepBootstrap
 }
 
-// mayBootstrap reports whether this member may propose a history, given enough time and votes. The proposer becomes a voter,
-// and after a restore the history must start from the chosen backup.
+// mayBootstrap reports whether this member may propose a history, given enough time and votes. The proposer becomes a
+// voter, and after a restore the history must start from the chosen backup.
 func (j *joiner) mayBootstrap() bool {
 	return j.cfg.Preference != Observer && !j.bootstrapBlocked() && j.mayPropose(j.cfg.Self)
 }

@@ -2,11 +2,12 @@ package core
 
 import "time"
 
-// The bootstrap delay gives other members time to appear. It proves nothing once exactly the expected members are connected and
-// no other node has the group. The member of the lowest rank then starts its ballot at once. The others keep their
-// delays, so they take over if it fails.
+// The bootstrap delay gives other members time to appear. It proves nothing once exactly the expected members are
+// connected and no other node has the group. The member of the lowest rank then starts its ballot at once. The others
+// keep their delays, so they take over if it fails.
 //
-// With further voters, two proposers could each miss a different member and gather disjoint quorums, so the delay remains.
+// With further voters, two proposers could each miss a different member and gather disjoint quorums, so the delay
+// remains.
 
 // SkipDelay implements Engine.
 func (r *Replica) SkipDelay(now time.Duration) {

@@ -54,7 +54,8 @@ func (mg *merger) hasAppliedWrites() bool {
 // hasAppliedAll reports whether this member knows the effects of all commands that it knows to be committed.
 func (mg *merger) hasAppliedAll() bool { return mg.effectsKnown() && !mg.replaying() }
 
-// holdsNoData reports whether this history is known to hold no data. A new service must not discard the history that it is about to join.
+// holdsNoData reports whether this history is known to hold no data. A new service must not discard the history that it
+// is about to join.
 func (mg *merger) holdsNoData() bool { return !mg.hasAppliedWrites() && mg.hasAppliedAll() }
 
 // ownWrites returns wire.HasWrites if this history may have writes that the history of a peer lacks, wire.NoWrites if it has none, and

@@ -25,7 +25,8 @@ const (
 	// rollCallTTL is how long a response counts. A peer with a number of members or another list may bootstrap the group
 	// without asking this node, so a bootstrap that is due much later must not rely on an old response.
 	rollCallTTL = 3 * time.Second
-	// rollCallRetention is how long the response of a peer is kept after no member asks it any more. It exceeds the timeout of a request.
+	// rollCallRetention is how long the response of a peer is kept after no member asks it any more. It exceeds the
+	// timeout of a request.
 	rollCallRetention = time.Minute
 )
 

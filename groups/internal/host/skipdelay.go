@@ -9,12 +9,13 @@ import (
 const (
 	// maxAsked limits the peers that a member asks in order to skip the bootstrap delay. In a larger network, it waits.
 	maxAsked = 16
-	// skipInterval is the time between two attempts until the first tick. The results of discovery do not wake the loop.
+	// skipInterval is the time between two attempts until the first tick. The results of discovery do not wake the
+	// loop.
 	skipInterval = 5 * time.Millisecond
 )
 
-// trySkipDelay lets the engine bootstrap the group without the delay if no node can have it unseen. It returns the time of
-// the next attempt, or zero if the next tick is soon enough.
+// trySkipDelay lets the engine bootstrap the group without the delay if no node can have it unseen. It returns the time
+// of the next attempt, or zero if the next tick is soon enough.
 func (l *loop) trySkipDelay(now time.Duration, b *batch) (retryAt time.Duration) {
 	isDelayed := l.gate.unjoined.Load() && !l.observes && now < l.openedAt+l.cfg.Engine.BootstrapDelay
 	if !l.cfg.SkipsDelay || !isDelayed || len(l.bonds)+1 < l.cfg.Engine.Expect {
@@ -36,8 +37,8 @@ func (l *loop) trySkipDelay(now time.Duration, b *batch) (retryAt time.Duration)
 	return 0
 }
 
-// onlyBondsHaveGroup reports whether each peer without a bond has responded that it does not have the group. The catalog
-// cannot show that, because the announcement of a peer may be in transit; see rollcall.go.
+// onlyBondsHaveGroup reports whether each peer without a bond has responded that it does not have the group. The
+// catalog cannot show that, because the announcement of a peer may be in transit; see rollcall.go.
 func (l *loop) onlyBondsHaveGroup() bool {
 	if _, clash := l.findNameClash(0); clash { // the peer may have the group under another ID; see checkNameClash
 		return false

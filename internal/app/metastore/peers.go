@@ -74,8 +74,8 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 	return nil
 }
 
-// awaitNewNetwork reports whether, during the search for peers, all expected storage nodes appear and none of them has the map.
-// Only the same-host registry shows that no other node is missing, such as a program that has a collection.
+// awaitNewNetwork reports whether, during the search for peers, all expected storage nodes appear and none of them has
+// the map. Only the same-host registry shows that no other node is missing, such as a program that has a collection.
 func (s *Store) awaitNewNetwork(ctx context.Context) bool {
 	n := node.Of(s.net)
 	if s.opts.Members == 0 || !n.AllRegistered() {

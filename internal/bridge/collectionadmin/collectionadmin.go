@@ -71,7 +71,8 @@ type Replica interface {
 	AdvanceTime(context.Context) error
 	// Leave removes the replica from its group; see groups.Group.Leave.
 	Leave(context.Context) error
-	// ServeClients sets whether clients can use the open replica, which is the default. Each call must change the setting.
+	// ServeClients sets whether clients can use the open replica, which is the default. Each call must change the
+	// setting.
 	ServeClients(bool)
 }
 

@@ -21,8 +21,8 @@ func Fingerprint(ctx context.Context) (uint64, bool) {
 
 type tentativeKey struct{}
 
-// Tentative returns a context whose write uses up its idempotency key only if its conditions hold, so that the server can
-// try again with other conditions.
+// Tentative returns a context whose write uses up its idempotency key only if its conditions hold, so that the server
+// can try again with other conditions.
 func Tentative(ctx context.Context) context.Context {
 	return context.WithValue(ctx, tentativeKey{}, true)
 }

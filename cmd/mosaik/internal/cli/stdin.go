@@ -16,8 +16,8 @@ const ReadAheadBytes = 512 << 10
 // InterruptibleStdin returns the standard input of cmd as a reader that fails once the command's context is canceled. A
 // plain read from a terminal would keep blocking.
 //
-// The reader collects input while the command is busy, so one Read can return more than a pipe holds. It starts with the
-// first Read, so that commands that do not read never consume terminal input.
+// The reader collects input while the command is busy, so one Read can return more than a pipe holds. It starts with
+// the first Read, so that commands that do not read never consume terminal input.
 func InterruptibleStdin(cmd *cobra.Command) io.Reader {
 	in := new(readAhead)
 	in.changed.L = &in.mu
@@ -70,7 +70,8 @@ func (in *readAhead) Write(p []byte) (int, error) {
 	return in.unread.Write(p)
 }
 
-// end makes Read return err after the unread input. An interruption discards that input, so its error must replace io.EOF.
+// end makes Read return err after the unread input. An interruption discards that input, so its error must replace
+// io.EOF.
 func (in *readAhead) end(err error, interrupted bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -36,8 +36,9 @@ func certificateOption() (libp2ptls.IdentityOption, error) {
 	}), nil
 }
 
-// keyExchanges lists the key exchanges for TCP. All releases support the first, which resists quantum computers. Without an
-// explicit list, a client also generates a P-384 key that no peer uses, and the first such key takes several milliseconds.
+// keyExchanges lists the key exchanges for TCP. All releases support the first, which resists quantum computers.
+// Without an explicit list, a client also generates a P-384 key that no peer uses, and the first such key takes several
+// milliseconds.
 var keyExchanges = []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.CurveP384, tls.X25519, tls.CurveP256}
 
 // tlsTransport is libp2p's TLS for TCP connections, with certificates that are valid at all times. libp2p's own
