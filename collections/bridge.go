@@ -17,60 +17,47 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
-// Package bridge documents the hooks.
-func init() {
-	bridge.Passive = func() any { return Option(passive) }
-	bridge.Gateway = func() any { return Option(gateway) }
-	bridge.NeedsReplica = func(opts any) bool { return needsReplica(opts.([]Option)) }
-	bridge.CheckKind = func(kind, name string, opts any) error { return checkKind(kind, name, opts.([]Option)) }
-	bridge.CollectionAccess = func(kind, name string, opts any) (groupaccess.Access, error) {
-		return accessOf(kind, name, opts.([]Option))
-	}
-	bridge.OpenTyped = func(net *mosaik.Network, kind, name string, values clientopt.Values, opts any) (io.Closer, error) {
-		return openTyped(net, kind, name, values, opts.([]Option))
-	}
-	bridge.CountExpired = countExpired
-	bridge.Replica = func(handle any) collectionadmin.Replica { return backendOf(handle).(collectionadmin.Replica) }
-	bridge.ClientBackend = backendOf
+func init() { bridge.Collections = hooks{} }
+
+// hooks implements bridge.Collections, which documents the methods.
+type hooks struct{}
+
+func (hooks) Passive() any {
+	return Option(func(o *options) error {
+		o.Passive = true
+		return nil
+	})
 }
 
-// backendOf returns the backend in the baseHandle of a replica or a client, whatever its kind and type arguments are.
-func backendOf(handle any) any { return handle.(interface{ privateBackend() any }).privateBackend() }
-
-func (h baseHandle) privateBackend() any { return h.backend }
-
-func passive(o *options) error {
-	o.Passive = true
-	return nil
+func (hooks) Gateway() any {
+	return Option(func(o *options) error {
+		o.Gateway = true
+		return nil
+	})
 }
 
-func gateway(o *options) error {
-	o.Gateway = true
-	return nil
-}
-
-func needsReplica(opts []Option) bool {
-	o, err := parseOptions("any", opts)
+func (hooks) NeedsReplica(opts any) bool {
+	o, err := parseOptions("any", opts.([]Option))
 	return err == nil && (o.Votes || o.Quota != nil)
 }
 
-func checkKind(kind, name string, opts []Option) error {
-	o, err := parseOptions(name, opts)
+func (hooks) CheckKind(kind, name string, opts any) error {
+	o, err := parseOptions(name, opts.([]Option))
 	if err != nil {
 		return err
 	}
 	return o.checkScopes(engine.Kind{Name: kind}, roleWriter)
 }
 
-func accessOf(kind, name string, opts []Option) (groupaccess.Access, error) {
-	o, err := parseOptions(name, opts)
+func (hooks) Access(kind, name string, opts any) (groupaccess.Access, error) {
+	o, err := parseOptions(name, opts.([]Option))
 	if err != nil {
 		return groupaccess.Access{}, err
 	}
-	return bridge.GroupAccess(o.Key, engine.Kind{Name: kind}.Signature(), o.Groups)
+	return bridge.Groups.Access(o.Key, engine.Kind{Name: kind}.Signature(), o.Groups)
 }
 
-func openTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (io.Closer, error) {
+func (hooks) OpenTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts any) (io.Closer, error) {
 	pairs := [...]struct{ keyed, unkeyed coding.Pair }{
 		clientopt.Strings:  {typePairOf[string, string]{}, typePairOf[empty, string]{}},
 		clientopt.Integers: {typePairOf[string, int64]{}, typePairOf[empty, int64]{}},
@@ -90,13 +77,13 @@ func openTyped(net *mosaik.Network, kindName, name string, values clientopt.Valu
 		case k.Keyed:
 			pair = pairs.keyed
 		}
-		h, _, err := openClientHandle(net, k, name, pair, priorityPair, opts)
+		h, _, err := openClientHandle(net, k, name, pair, priorityPair, opts.([]Option))
 		return h, err
 	}
 	return nil, fmt.Errorf("collections: a %s has no types to declare", kindName)
 }
 
-func countExpired(kind string, snapshot io.Reader, then, now time.Time) (none collectionadmin.Expired, _ error) {
+func (hooks) CountExpired(kind string, snapshot io.Reader, then, now time.Time) (none collectionadmin.Expired, _ error) {
 	kinds := []engine.Kind{engine.KindMap, engine.KindSet, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog}
 	i := slices.IndexFunc(kinds, func(k engine.Kind) bool { return k.Name == kind })
 	if i < 0 {
@@ -107,3 +94,14 @@ func countExpired(kind string, snapshot io.Reader, then, now time.Time) (none co
 	}
 	return member.CountExpired(kinds[i], snapshot, then, now)
 }
+
+func (hooks) Replica(handle any) collectionadmin.Replica {
+	return backendOf(handle).(collectionadmin.Replica)
+}
+
+func (hooks) ClientBackend(client any) any { return backendOf(client) }
+
+// backendOf returns the backend in the baseHandle of a replica or a client, whatever its kind and type arguments are.
+func backendOf(handle any) any { return handle.(interface{ privateBackend() any }).privateBackend() }
+
+func (h baseHandle) privateBackend() any { return h.backend }

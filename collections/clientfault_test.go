@@ -217,7 +217,7 @@ func TestClientWithoutQuorum(t *testing.T) {
 	})
 }
 
-var passive = bridge.Passive().(collections.Option)
+var passive = bridge.Collections.Passive().(collections.Option)
 
 // A passive client repeats a write at another member, and the write takes effect once.
 func TestPassiveClientRepeatsWrite(t *testing.T) {

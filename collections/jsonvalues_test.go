@@ -188,7 +188,7 @@ func TestClientsAdoptJSONValues(t *testing.T) {
 		}
 		checkStored(t, m, `"n"`, `9223372036854775807`)
 
-		passive, err := collections.NewMapClient[text, text](net.Node(1), "fresh", bridge.Passive().(collections.Option))
+		passive, err := collections.NewMapClient[text, text](net.Node(1), "fresh", bridge.Collections.Passive().(collections.Option))
 		checkNoError(t, err)
 		defer passive.Close()
 		fresh := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "fresh"))

@@ -45,6 +45,6 @@ func TestIgnoredOption(t *testing.T) {
 		opened(shared.Reader(node))
 		opened(shared.Client(node))
 		opened(collections.DefineLog[int]("shared", collections.ExpectMembers(1)).Client(node))
-		opened(collections.NewMapClient[int, int](node, "gateway", quota, bridge.Passive().(collections.Option)))
+		opened(collections.NewMapClient[int, int](node, "gateway", quota, bridge.Collections.Passive().(collections.Option)))
 	})
 }

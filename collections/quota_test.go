@@ -88,12 +88,12 @@ func TestQuotaOptionKeepsRunTimeChange(t *testing.T) {
 			time.Sleep(time.Minute)
 			return m
 		}
-		checkNoError(t, bridge.Replica(open(1000)).Configure(t.Context(), collectionadmin.Settings{Revision: 1}))
+		checkNoError(t, bridge.Collections.Replica(open(1000)).Configure(t.Context(), collectionadmin.Settings{Revision: 1}))
 		m := open(2000)
 		if got := m.Status().Quota; got != 2000 {
 			t.Errorf("after a change of the option, the quota is %d", got)
 		}
-		checkNoError(t, bridge.Replica(m).Configure(t.Context(), collectionadmin.Settings{Revision: 2, Quota: new(int64(5000))}))
+		checkNoError(t, bridge.Collections.Replica(m).Configure(t.Context(), collectionadmin.Settings{Revision: 2, Quota: new(int64(5000))}))
 		if got := open(2000).Status().Quota; got != 5000 {
 			t.Errorf("after a change at run time and a restart, the quota is %d", got)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
-// denials implements bridge.GroupDenials.
+// denials implements bridge.Groups.Denials.
 func (g *handle) denials() map[PeerID]string {
 	reasons := make(map[PeerID]string)
 	for _, r := range g.host.Rejections() {
@@ -22,7 +22,7 @@ func (g *handle) denials() map[PeerID]string {
 	return reasons
 }
 
-// awaitHealthChange implements bridge.AwaitHealthChange.
+// awaitHealthChange implements bridge.Groups.AwaitHealthChange.
 func (g *handle) awaitHealthChange(ctx context.Context, online, lagging bool) error {
 	_, err := g.When().wait(ctx, "the status changes", func(s *host.State) bool {
 		return s.Online != online || (s.Online && s.Lag != core.NotLagging) != lagging

@@ -345,7 +345,7 @@ func TestMergeGuard(t *testing.T) {
 				net.Isolate(0)
 				var allowed atomic.Bool
 				opts := [][]groups.Option{{groups.MergeRepropose()}, {groups.MergeRepropose()}}
-				guard := bridge.WithHistoryRules(grouphistory.Rules{MayMerge: allowed.Load}).(groups.Option)
+				guard := bridge.Groups.WithHistoryRules(grouphistory.Rules{MayMerge: allowed.Load}).(groups.Option)
 				opts[guarded] = append(opts[guarded], guard)
 				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
 				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {

@@ -155,7 +155,7 @@ type options struct {
 	codec          any     // a codec.Codec[C], or nil
 	merge          core.MergePolicy
 	resolve        any                // a func(Divergence[C]) []C, or nil
-	history        grouphistory.Rules // set by bridge.WithHistoryRules
+	history        grouphistory.Rules // set by bridge.Groups.WithHistoryRules
 	forkAfter      time.Duration      // set by AvailabilityFirst; zero means consistency first
 	waitForUpgrade bool               // set by WaitForUpgrade
 	leaseError     time.Duration      // set by WithLeaseReads; zero disables lease reads

@@ -142,7 +142,7 @@ func BackupIn(path, group string) Source {
 	return s
 }
 
-// restoreGroup implements bridge.RestoreGroup.
+// restoreGroup implements bridge.Groups.Restore.
 func restoreGroup(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (rollback.Restored, error) {
 	const op = "groups: restore backup"
 	in, err := format.NewReader(format.Cancelable(ctx, r))

@@ -223,7 +223,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
 			s := hc.server
-			if cached.Conn, cached.err = k.Connect(s.net, key.name, append(s.optionsFor(key), bridge.Gateway().(collections.Option))...); cached.err != nil {
+			if cached.Conn, cached.err = k.Connect(s.net, key.name, append(s.optionsFor(key), bridge.Collections.Gateway().(collections.Option))...); cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			} else {
 				endPeriod := fresh.startPeriod(s.baseCtx)

@@ -19,7 +19,7 @@ import (
 // ticket is not meant for specific collections.
 func (o *options) ticketedCollections() map[collectionKey]bool {
 	requiresTicket := func(opts []collections.Option) bool {
-		access, err := bridge.CollectionAccess(mapKind.Name, metastore.MapName, opts) // Any kind and name will do.
+		access, err := bridge.Collections.Access(mapKind.Name, metastore.MapName, opts) // Any kind and name will do.
 		return err != nil || len(access.Validators) > 0
 	}
 	if requiresTicket(o.allCollections) {

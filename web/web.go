@@ -213,7 +213,7 @@ func Collection(kind, name string, opts ...collections.Option) Option {
 		if jsoncollection.KindOf(kind) == nil {
 			return fmt.Errorf("web: Collection: unknown kind %q", kind)
 		}
-		if err := bridge.CheckKind(kind, name, opts); err != nil {
+		if err := bridge.Collections.CheckKind(kind, name, opts); err != nil {
 			return fmt.Errorf("web: Collection: %w", err)
 		}
 		at := collectionKey{kind, name}

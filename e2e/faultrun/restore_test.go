@@ -87,7 +87,7 @@ func (c *cluster) restore(i int, dir string) error {
 			return err
 		}
 		defer f.Close()
-		if _, err := bridge.RestoreGroup(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
+		if _, err := bridge.Groups.Restore(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
 			return fmt.Errorf("restore the %s on node %d: %w", c.names[k], i, err)
 		}
 	}

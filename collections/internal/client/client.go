@@ -35,7 +35,7 @@ type Client struct {
 	*engine.Collection
 	clients *Service
 	logger  *slog.Logger
-	// passive is set by bridge.Passive.
+	// passive is set by bridge.Collections.Passive.
 	passive bool
 	// ReleaseClaim releases a job that was claimed by a command with an unknown outcome. It is set for queues and logs.
 	ReleaseClaim func(replica.JobRef)
@@ -114,7 +114,7 @@ type HostedReplica interface {
 	Now() int64
 	// Delay returns the delay between the replica and its quorum.
 	Delay() grouphealth.Delay
-	// QuorumSilence returns the result of bridge.QuorumSilence.
+	// QuorumSilence returns the result of bridge.Groups.QuorumSilence.
 	QuorumSilence() (_ time.Duration, known bool)
 }
 

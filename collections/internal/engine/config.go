@@ -23,8 +23,8 @@ type Config struct {
 	JSONValues  bool             // see JSONValues
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket
-	Passive     bool             // see bridge.Passive
-	Gateway     bool             // see bridge.Gateway
+	Passive     bool             // see bridge.Collections.Passive
+	Gateway     bool             // see bridge.Collections.Gateway
 	Retention   RetentionOptions // see KeepBytes and InitialRetention
 	Groups      []groups.Option
 	RawName     string // name before normalization

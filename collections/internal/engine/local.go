@@ -49,7 +49,7 @@ func (i *Local) init(net *mosaik.Network, k Kind, o *Config) error {
 	if net == nil {
 		return fmt.Errorf("collections: %s %q: the network is nil", k.Name, o.Name)
 	}
-	access, err := bridge.GroupAccess(o.Key, k.Signature(), o.Groups)
+	access, err := bridge.Groups.Access(o.Key, k.Signature(), o.Groups)
 	if err != nil {
 		return fmt.Errorf("collections: %s %q: %w", k.Name, o.Name, err)
 	}

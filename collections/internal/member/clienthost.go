@@ -163,7 +163,7 @@ func (h *clientHost) run() {
 			limit = backoff.Coalesce(announceInterval)
 		}
 		ctx, cancel := context.WithTimeout(h.owner.Lifetime.Context, limit)
-		err := bridge.AwaitHealthChange(ctx, h.owner.group, announced.Online, announced.Lagging())
+		err := bridge.Groups.AwaitHealthChange(ctx, h.owner.group, announced.Online, announced.Lagging())
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return
@@ -206,7 +206,7 @@ func (h *clientHost) Delay() grouphealth.Delay { return h.owner.Delay() }
 
 // QuorumSilence implements client.HostedReplica.
 func (h *clientHost) QuorumSilence() (time.Duration, bool) {
-	return bridge.QuorumSilence(h.owner.group)
+	return bridge.Groups.QuorumSilence(h.owner.group)
 }
 
 // serve implements remote.Handler.

@@ -22,7 +22,7 @@ type IndexState struct {
 
 // Indexes describes the indexes of a handle's replica.
 func Indexes(handle any) (all []IndexState) {
-	bridge.Replica(handle).(*member).inspect(func(m *stateMachine) {
+	bridge.Collections.Replica(handle).(*member).inspect(func(m *stateMachine) {
 		for _, x := range m.indexes() {
 			s := IndexState{Complete: x.complete.Load(), HotOnly: x.hotOnly}
 			if s.Complete {
@@ -38,7 +38,7 @@ func Indexes(handle any) (all []IndexState) {
 
 // LastRow returns the last row of a map's replica, and the estimated size of an index of all rows.
 func LastRow(handle any) (row replica.Row, indexSize int64) {
-	c := bridge.Replica(handle).(*member)
+	c := bridge.Collections.Replica(handle).(*member)
 	c.inspect(func(m *stateMachine) {
 		for row = range m.data.Table().Range("", "") {
 		}
@@ -49,5 +49,5 @@ func LastRow(handle any) (row replica.Row, indexSize int64) {
 
 // SetNotify replaces the function that a handle's replica calls for the events on keys.
 func SetNotify(handle any, notify func(key string)) {
-	bridge.Replica(handle).(*member).inspect(func(m *stateMachine) { m.data.Notify = notify })
+	bridge.Collections.Replica(handle).(*member).inspect(func(m *stateMachine) { m.data.Notify = notify })
 }

@@ -92,7 +92,7 @@ func (c *member) handOff(push *replica.Command) bool {
 	if push.Do[0].Act == replica.Push && c.Schema().Capacity > 0 { // the recorded result would lack the evicted key
 		return false
 	}
-	willFail := bridge.GroupIsFull(c.group) || c.group.When().Online(noWait) != nil
+	willFail := bridge.Groups.IsFull(c.group) || c.group.When().Online(noWait) != nil
 	if willFail { // After a handoff, the failure would have an unknown outcome.
 		return false
 	}

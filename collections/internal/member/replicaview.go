@@ -89,11 +89,11 @@ func (c *replicaView) Strong(ctx context.Context) error {
 
 func (c *replicaView) Now() int64 { return c.group.Time().UnixNano() }
 
-func (c *replicaView) Delay() grouphealth.Delay { return bridge.GroupDelay(c.group) }
+func (c *replicaView) Delay() grouphealth.Delay { return bridge.Groups.Delay(c.group) }
 
 // Denials implements collectionadmin.Replica.
 func (c *replicaView) Denials() map[groups.PeerID]string {
-	return bridge.GroupDenials(c.group)
+	return bridge.Groups.Denials(c.group)
 }
 
 func (c *replicaView) Sleep(ctx context.Context, d time.Duration) bool {

@@ -18,7 +18,7 @@ func (l *lab) recreate(hosts ...*host) {
 		h.dir = l.TempDir()
 	}
 	rules := grouphistory.Rules{Deleted: func(history string) bool { return history == deleted }}
-	l.use(bridge.WithHistoryRules(rules).(groups.Option))
+	l.use(bridge.Groups.WithHistoryRules(rules).(groups.Option))
 	l.use(groups.BootstrapAlone()) // a peer is unreachable
 	l.start(hosts...)
 	l.introduce(hosts)

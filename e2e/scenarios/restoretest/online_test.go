@@ -283,7 +283,7 @@ func (l *onlineLab) startOn(node int, scratch logstore.Store, adjust ...func(*me
 		Key: onlineKey, Scratch: scratch, Timeout: 30 * time.Second,
 		Waiting: func(text string) { r.waited = append(r.waited, text) },
 		Load: func(group id.ID) error {
-			_, err := bridge.RestoreGroup(ctx, scratch, group, rollback.Reader{Reader: bytes.NewReader(l.saved.Bytes())})
+			_, err := bridge.Groups.Restore(ctx, scratch, group, rollback.Reader{Reader: bytes.NewReader(l.saved.Bytes())})
 			return err
 		},
 	}

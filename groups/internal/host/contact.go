@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 )
 
-// QuorumSilence implements bridge.QuorumSilence. It does not wake a quiescent group.
+// QuorumSilence implements bridge.Groups.QuorumSilence. It does not wake a quiescent group.
 //
 // A voter is in contact with another voter if their link has returned an echo. If one of the two is the leader, the group's
 // heartbeats must also arrive on their bond. A voter that is in contact with a quorum can be elected if the leader is not.

@@ -91,7 +91,7 @@ func TestWatchAfterRestore(t *testing.T) {
 		watcher.update(t, m)
 		net.Close(0)
 
-		if _, err := bridge.RestoreGroup(t.Context(), fresh, id.ID{}, &backup); err != nil {
+		if _, err := bridge.Groups.Restore(t.Context(), fresh, id.ID{}, &backup); err != nil {
 			t.Fatal(err)
 		}
 		net.Restart(0)

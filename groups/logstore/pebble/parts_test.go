@@ -245,7 +245,7 @@ func TestBackupOfParts(t *testing.T) {
 			}
 			fs := vfs.NewMem()
 			target := open(t, "store", pebble.WithFS(fs))
-			if _, err := bridge.RestoreGroup(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
+			if _, err := bridge.Groups.Restore(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
 				t.Fatal(err)
 			}
 			closeAll(t, target)

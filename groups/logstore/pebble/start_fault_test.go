@@ -225,7 +225,7 @@ func TestEachFileOperationOfStartFromBackupFails(t *testing.T) {
 	}
 	restored := vfs.NewCrashableMem()
 	s := open(t, "store", pebble.WithFS(restored))
-	if _, err := bridge.RestoreGroup(t.Context(), s, group, &backup); err != nil {
+	if _, err := bridge.Groups.Restore(t.Context(), s, group, &backup); err != nil {
 		t.Fatal(err)
 	}
 	closeAll(t, s)

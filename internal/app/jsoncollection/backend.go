@@ -15,8 +15,8 @@ type Backend interface {
 	// for d. The time during which the collection's data advances on a slow link does not count.
 	WithProgressTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
 
-	// QuorumSilence returns the result of [bridge.QuorumSilence] for the replica that the client uses. known is false
-	// if that replica is on another node.
+	// QuorumSilence returns the result of bridge.Groups.QuorumSilence for the replica that the client uses. known is
+	// false if that replica is on another node.
 	QuorumSilence() (_ time.Duration, known bool)
 
 	// Skip uses up the idempotency key of ctx for a write that has no effect. If an earlier write with that key was
@@ -42,4 +42,4 @@ type Backend interface {
 }
 
 // BackendOf returns the backend of a client of package collections. For a [Conn], pass its field Client.
-func BackendOf(c Client) Backend { return bridge.ClientBackend(c).(Backend) }
+func BackendOf(c Client) Backend { return bridge.Collections.ClientBackend(c).(Backend) }

@@ -40,10 +40,11 @@ type Client interface {
 // ClientOpener opens a client by name. The client is nil if it returns an error.
 type ClientOpener func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error)
 
-// clientOpenerOf converts the constructor of a client to a [ClientOpener]. Its clients are passive; see bridge.Passive.
+// clientOpenerOf converts the constructor of a client to a [ClientOpener]. Its clients are passive; see
+// bridge.Collections.Passive.
 func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.Option) (C, error)) ClientOpener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
-		c, err := open(net, name, append(slices.Clip(opts), bridge.Passive().(collections.Option))...)
+		c, err := open(net, name, append(slices.Clip(opts), bridge.Collections.Passive().(collections.Option))...)
 		if err != nil {
 			return nil, err // not c, which would be a non-nil interface
 		}
@@ -55,7 +56,7 @@ func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.
 // named as in [collections.Status]. The opener fails if the kind has no types, like a lock.
 func TypedClient(kind string, values clientopt.Values) ClientOpener {
 	return clientOpenerOf(func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
-		c, err := bridge.OpenTyped(net, kind, name, values, opts)
+		c, err := bridge.Collections.OpenTyped(net, kind, name, values, opts)
 		return c.(Client), err
 	})
 }
@@ -78,8 +79,8 @@ func (k *Kind) Connect(net *mosaik.Network, name string, opts ...collections.Opt
 		return nil, err
 	}
 	c := &Conn{Client: client, net: net, name: name, opts: opts}
-	if bridge.NeedsReplica(opts) {
-		if c.replica, err = k.Replica(net, name, append(slices.Clip(opts), bridge.Passive().(collections.Option))...); err != nil {
+	if bridge.Collections.NeedsReplica(opts) {
+		if c.replica, err = k.Replica(net, name, append(slices.Clip(opts), bridge.Collections.Passive().(collections.Option))...); err != nil {
 			_ = client.Close()
 			return nil, err
 		}

@@ -65,7 +65,7 @@ const (
 func observing(open Opener) Opener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
 		opts = append([]collections.Option{collections.LeaseTime(DefaultLease + LeaseMargin)}, opts...)
-		if !bridge.NeedsReplica(opts) {
+		if !bridge.Collections.NeedsReplica(opts) {
 			opts = append([]collections.Option{collections.Observer()}, opts...)
 		}
 		return open(net, name, opts...)

@@ -160,7 +160,7 @@ func TestProgramKeepsDeletedCollectionOpen(t *testing.T) {
 		must(client.Put(c.ctx, "new", 0))(t)
 		must(m.Put(first, "new", 1))(t) // the sequence numbers start again
 		// A node that was frozen during the deletion clears the collection only now.
-		if err := bridge.Replica(m).Configure(c.ctx, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {
+		if err := bridge.Collections.Replica(m).Configure(c.ctx, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {
 			t.Errorf("got %v and the quota %d", err, m.Status().Quota)
 		}
 		c.wantOnly("prices", "new", 0, 1, 2)

@@ -111,7 +111,7 @@ func (v *view) current() bool { return v.synced && v.records.Version() >= v.vers
 // Open returns the store of a node for the given access options. If the node already has that store, Open returns it and
 // ignores the other options.
 func Open(net *mosaik.Network, opts Options) (*Store, error) {
-	access, err := bridge.CollectionAccess("map", MapName, opts.Access)
+	access, err := bridge.Collections.Access("map", MapName, opts.Access)
 	if err != nil {
 		return nil, err
 	}
@@ -384,7 +384,7 @@ func diskAllowance(records *recordMap, w timeouts.Wait) time.Duration {
 	if records == nil {
 		return 0
 	}
-	return w.ForDisk(0, bridge.Replica(records).SyncLatency())
+	return w.ForDisk(0, bridge.Collections.Replica(records).SyncLatency())
 }
 
 // read returns the map for linearizable reads. The result is nil if the map does not exist.

@@ -192,7 +192,7 @@ func (s *Store) awaitPeers(ctx context.Context, version collections.Version, don
 
 // groupOf returns the id of a collection's group.
 func (s *Store) groupOf(key Key) id.ID {
-	access, _ := bridge.CollectionAccess(key.Kind, key.Name, s.opts.Access) // Open has checked the options
+	access, _ := bridge.Collections.Access(key.Kind, key.Name, s.opts.Access) // Open has checked the options
 	return access.Group
 }
 

@@ -45,7 +45,7 @@ type Restore struct {
 	Scratch logstore.Store
 	// MinSize is a lower bound of the bytes that Load writes, so that a lack of space is detected earlier. It may be zero.
 	MinSize int64
-	// Load writes the backup into Scratch under a group id; see bridge.RestoreGroup.
+	// Load writes the backup into Scratch under a group id; see bridge.Groups.Restore.
 	Load func(group id.ID) error
 	// Timeout limits the steps whose duration does not depend on the size of the collection.
 	Timeout time.Duration
@@ -178,7 +178,7 @@ func isRestored(group *groups.Status) bool {
 // is not zero, even with an error, if the definition may exist.
 func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch uint64, err error) {
 	// The storage nodes may discard this history while this node is unreachable, so it must never merge with a later one.
-	neverMerge := bridge.WithHistoryRules(grouphistory.Rules{MayMerge: func() bool { return false }}).(groups.Option)
+	neverMerge := bridge.Groups.WithHistoryRules(grouphistory.Rules{MayMerge: func() bool { return false }}).(groups.Option)
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(1), collections.WithStorage(r.Scratch),
 		collections.WithGroup(neverMerge))
 	replica, err := jsoncollection.KindOf(r.Key.Kind).Replica(s.net, r.Key.Name, opts...)
@@ -186,7 +186,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 		return 0, err
 	}
 	defer replica.Close()
-	bridge.Replica(replica).ServeClients(false)
+	bridge.Collections.Replica(replica).ServeClients(false)
 	if err := s.awaitOnline(ctx, replica, r.Waiting); err != nil {
 		return 0, err
 	}
@@ -199,7 +199,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 		existing, _ := m.Get(r.Key.mapKey())
 		epoch = existing.Epoch
 	case !isRestored(new(replica.Status().Group)) || replica.Status().Group.Leader != s.net.ID():
-		err = errors.Join(fmt.Errorf("the %v was created in the meantime", r.Key), bridge.Replica(replica).Leave(stageCtx))
+		err = errors.Join(fmt.Errorf("the %v was created in the meantime", r.Key), bridge.Collections.Replica(replica).Leave(stageCtx))
 	default:
 		epoch, err = s.stage(stageCtx, m, r.Key, replica)
 	}
@@ -211,7 +211,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 	}
 	leaveCtx, cancel := roundtrip.WithTimeout(context.WithoutCancel(ctx), s.net, finishTimeout)
 	defer cancel()
-	return epoch, bridge.Replica(replica).Leave(leaveCtx)
+	return epoch, bridge.Collections.Replica(replica).Leave(leaveCtx)
 }
 
 // awaitJoined waits until all reachable storage nodes, and at least a quorum, have joined a history. It fails if a disk becomes full.

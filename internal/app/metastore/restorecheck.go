@@ -28,10 +28,10 @@ func isNow(t time.Time) bool { return time.Since(t).Abs() <= clockTolerance }
 // advanceTime gives a restored replica the current time, however old the backup is, if the time of the map confirms this node's
 // clock. The storage nodes join too late to confirm it as voters.
 func advanceTime(ctx context.Context, m *recordMap, replica jsoncollection.Handle) error {
-	if !isNow(bridge.Replica(m).GroupTime()) || time.Since(bridge.Replica(replica).GroupTime()) <= clockTolerance {
+	if !isNow(bridge.Collections.Replica(m).GroupTime()) || time.Since(bridge.Collections.Replica(replica).GroupTime()) <= clockTolerance {
 		return nil
 	}
-	return bridge.Replica(replica).AdvanceTime(ctx)
+	return bridge.Collections.Replica(replica).AdvanceTime(ctx)
 }
 
 // load writes the backup into the scratch store. It fails if the collection does not fit on a node, or would get a wrong time.

@@ -45,7 +45,7 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	if err != nil {
 		return err
 	}
-	ttl := revocationTTL(expires, time.Now(), bridge.Replica(m).GroupTime())
+	ttl := revocationTTL(expires, time.Now(), bridge.Collections.Replica(m).GroupTime())
 	_, err = m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
 		// Several tokens may have the id, and the expiry may come from a forged token, so the latest expiry counts.
 		key, until := revokedPrefix+tokenID, uint64(max(expires.Unix(), 1))

@@ -95,7 +95,7 @@ func (s *Store) ticketRejection(own string) string {
 	var group groups.Status
 	var denials map[id.PeerID]string
 	if records := s.view.Load().records; records != nil {
-		denials = bridge.Replica(records).Denials()
+		denials = bridge.Collections.Replica(records).Denials()
 		if own == "" && len(denials) == 0 {
 			return ""
 		}

@@ -139,7 +139,7 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	}
 	if !w.restorerSeen.IsZero() {
 		w.restorerSeen = time.Time{}
-		bridge.Replica(w.replica).ServeClients(true)
+		bridge.Collections.Replica(w.replica).ServeClients(true)
 	}
 	if r.Applied < r.Revision {
 		return true, w.apply(ctx, &r)
@@ -215,7 +215,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	meta := w.records.Status().Group
 	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
 	created := votes && !r.Adopted && r.Applied < r.Epoch
-	history := bridge.WithHistoryRules(grouphistory.Rules{
+	history := bridge.Groups.WithHistoryRules(grouphistory.Rules{
 		MayMerge: w.mayMerge,
 		Deleted:  w.isDeletedHistory,
 		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
@@ -244,7 +244,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	w.restorerSeen = time.Time{}
 	if staged {
 		w.restorerSeen = time.Now()
-		bridge.Replica(replica).ServeClients(false)
+		bridge.Collections.Replica(replica).ServeClients(false)
 	}
 	w.set(replica, w.joined)
 	w.tasks.Go(func() { watchFailure(lifetime, w.key, replica, w.fail) })
@@ -282,7 +282,7 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if r.PolicyChanged {
 		settings.Policy = new(collectionadmin.JobPolicy(r.Config.Policy.JobPolicy()))
 	}
-	if err := bridge.Replica(w.replica).Configure(ctx, settings); err != nil {
+	if err := bridge.Collections.Replica(w.replica).Configure(ctx, settings); err != nil {
 		return err
 	}
 	values := r.Config.Values

@@ -109,7 +109,7 @@ func WithEphemeralExport(ctx context.Context) context.Context {
 // IsEphemeralExport reports whether ctx is from [WithEphemeralExport].
 func IsEphemeralExport(ctx context.Context) bool { return ctx.Value(ephemeralExportKey{}) != nil }
 
-// Values is the type of the values that bridge.OpenTyped declares.
+// Values is the type of the values that bridge.Collections.OpenTyped declares.
 type Values int
 
 // The types are string, int64, float64 and any.

@@ -57,7 +57,7 @@ func (p JobPolicy) WithDefaults() JobPolicy {
 	return p
 }
 
-// Replica has the private operations of a handle with a replica; see bridge.Replica.
+// Replica has the private operations of a handle with a replica; see bridge.Collections.Replica.
 type Replica interface {
 	// Configure applies settings to the collection.
 	Configure(context.Context, Settings) error

@@ -1,7 +1,7 @@
 // Package grouphistory lets collections control how the histories of their groups begin and merge.
 package grouphistory
 
-// Rules controls the histories of one member; see bridge.WithHistoryRules. The zero value imposes no rule. The
+// Rules controls the histories of one member; see bridge.Groups.WithHistoryRules. The zero value imposes no rule. The
 // functions must not block.
 type Rules struct {
 	// MayMerge postpones merges of histories while it returns false on the leader of either history.

@@ -26,7 +26,7 @@ type Backup struct {
 	KeepExpired bool
 }
 
-// Restored describes a backup that bridge.RestoreGroup has written into a store.
+// Restored describes a backup that bridge.Groups.Restore has written into a store.
 type Restored struct {
 	Group id.ID     // the group id in the backup
 	Index uint64    // index of the last command

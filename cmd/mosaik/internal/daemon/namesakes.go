@@ -16,7 +16,7 @@ import (
 
 // checkStoredDefinitions fails if the store has the definitions of run-time collections only with other settings.
 func (d *daemon) checkStoredDefinitions() error {
-	access, err := bridge.CollectionAccess("map", metastore.MapName, d.cfg.Access)
+	access, err := bridge.Collections.Access("map", metastore.MapName, d.cfg.Access)
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func describeExpired(g rollback.Group, now time.Time) string {
 	if name == collectionadmin.MetastoreName { // revocations outlast their tokens
 		return ""
 	}
-	e, err := bridge.CountExpired(kind, g.State, g.Time, now)
+	e, err := bridge.Collections.CountExpired(kind, g.State, g.Time, now)
 	age := now.Sub(g.Time)
 	// Other errors mean damage, or another state machine.
 	switch {

@@ -54,7 +54,7 @@ func restoreRunning(ctx context.Context, from *backup.Reader, f *flags, p *progr
 	summary := key.Kind + " " + key.Name + ": continued an unfinished restore"
 	r := metastore.Restore{Key: key, Scratch: store, MinSize: g.File.Size, Waiting: p.Waiting, Load: func(group id.ID) error {
 		content := fileutil.ProgressReader(from, func(n int64) { p.reading(g, n) })
-		info, err := bridge.RestoreGroup(ctx, store, group, rollback.Reader{Reader: content, Size: g.File.Size})
+		info, err := bridge.Groups.Restore(ctx, store, group, rollback.Reader{Reader: content, Size: g.File.Size})
 		summary = describe(key.Kind+" "+key.Name, info.Index, info.Taken)
 		for err == nil { // an archive is known to be complete only at its end
 			_, err = from.Next()

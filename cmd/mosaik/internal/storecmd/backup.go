@@ -169,7 +169,7 @@ keeps those leases valid.`,
 			if err != nil {
 				return err
 			}
-			info, err := bridge.RestoreGroup(cmd.Context(), store, group, in)
+			info, err := bridge.Groups.Restore(cmd.Context(), store, group, in)
 			if errors.Is(err, groups.ErrStored) {
 				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
 			}
