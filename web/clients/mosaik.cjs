@@ -2027,11 +2027,18 @@ async function probeUpload({ servers, link }, attempt, uploadTime, signal, send)
   const probe = { method: "GET", path: "about", signal, affinity: { server: servers.indexOf(attempt.server) } };
   let hedgeAfter = uploadTime - link.hedgeDelay();
   if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
+  let assumesNear = !link.roundTrip();
   await sleep(link.hedgeDelay(), signal);
   while (!signal.aborted && performance.now() < attempt.uploadUntil) {
-    if (!await send(attempt, { ...probe, hedgeAfter })) break;
-    hedgeAfter = maxSilence + link.allowance();
-    await sleep(heartbeatInterval, signal);
+    if (await send(attempt, { ...probe, hedgeAfter })) {
+      hedgeAfter = maxSilence + link.allowance();
+      await sleep(heartbeatInterval, signal);
+    } else if (assumesNear && link.isDistant()) {
+      hedgeAfter = attempt.started + maxSilence - performance.now();
+    } else {
+      break;
+    }
+    assumesNear = false;
   }
   attempt.uploadUntil = 0;
 }
@@ -2265,6 +2272,16 @@ var Attempts = class _Attempts {
     return this.#activeAt + heartbeatInterval + maxSilence + this.#cluster.link.allowance() + this.#uploadTime();
   }
   /**
+   * Report whether a response gives the first sample of the round trip, although the server may have waited. A server
+   * that accepts heartbeats defers its response after one interval, so any further delay is the link's.
+   * @param {Attempt} attempt @param {HTTPResponse} http
+   */
+  #revealsSlowLink(attempt, http) {
+    if (this.#cluster.link.roundTrip() || this.#request.stream) return false;
+    const wasPrompt = http.header("mosaik-heartbeat") !== "" && http.header("mosaik-deferred") === "";
+    return wasPrompt && performance.now() > attempt.started + this.#interval;
+  }
+  /**
    * Send one attempt and record its result. It does nothing further once the attempt has been abandoned.
    * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
    */
@@ -2296,7 +2313,7 @@ var Attempts = class _Attempts {
     flight.attempts.splice(flight.attempts.indexOf(attempt), 1);
     const responder = http.header("mosaik-server");
     server.id = responder || server.id;
-    if (!wait && (result.status < 300 || result.status === 404))
+    if (!wait && (result.status < 300 || result.status === 404) || this.#revealsSlowLink(attempt, http))
       this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
     else if (stream && result.status === 200) this.#cluster.link.recordWait(attempt.started);
     if (result.status >= 300) {

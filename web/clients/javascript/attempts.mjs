@@ -270,6 +270,17 @@ export class Attempts {
   }
 
   /**
+   * Report whether a response gives the first sample of the round trip, although the server may have waited. A server
+   * that accepts heartbeats defers its response after one interval, so any further delay is the link's.
+   * @param {Attempt} attempt @param {HTTPResponse} http
+   */
+  #revealsSlowLink(attempt, http) {
+    if (this.#cluster.link.roundTrip() || this.#request.stream) return false;
+    const wasPrompt = http.header("mosaik-heartbeat") !== "" && http.header("mosaik-deferred") === "";
+    return wasPrompt && performance.now() > attempt.started + this.#interval;
+  }
+
+  /**
    * Send one attempt and record its result. It does nothing further once the attempt has been abandoned.
    * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
    */
@@ -302,7 +313,7 @@ export class Attempts {
     flight.attempts.splice(flight.attempts.indexOf(attempt), 1);
     const responder = http.header("mosaik-server");
     server.id = responder || server.id;
-    if (!wait && (result.status < 300 || result.status === 404))
+    if ((!wait && (result.status < 300 || result.status === 404)) || this.#revealsSlowLink(attempt, http))
       this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
     else if (stream && result.status === 200) this.#cluster.link.recordWait(attempt.started);
     if (result.status >= 300) {

@@ -21,11 +21,19 @@ export async function probeUpload({ servers, link }, attempt, uploadTime, signal
   let hedgeAfter = uploadTime - link.hedgeDelay();
   // The first probe needs a new connection while the upload overflows the link's queue.
   if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
+  let assumesNear = !link.roundTrip(); // The first probe of a new client measures the link.
   await sleep(link.hedgeDelay(), signal);
   while (!signal.aborted && performance.now() < attempt.uploadUntil) {
-    if (!(await send(attempt, { ...probe, hedgeAfter }))) break;
-    hedgeAfter = maxSilence + link.allowance(); // A lost packet must not restart the upload.
-    await sleep(heartbeatInterval, signal);
+    if (await send(attempt, { ...probe, hedgeAfter })) {
+      hedgeAfter = maxSilence + link.allowance(); // A lost packet must not restart the upload.
+      await sleep(heartbeatInterval, signal);
+    } else if (assumesNear && link.isDistant()) {
+      // The hedge was too early, so another probe gets the time left.
+      hedgeAfter = attempt.started + maxSilence - performance.now();
+    } else {
+      break;
+    }
+    assumesNear = false;
   }
   attempt.uploadUntil = 0;
 }

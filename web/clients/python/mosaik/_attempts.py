@@ -302,6 +302,17 @@ class Attempts:
             if attempt in self._flight.attempts and attempt.exchange.starts_tls and not attempt.exchange.status:
                 plan.next_at = max(plan.next_at, time.monotonic() + self._allowed_silence(attempt.exchange.server))
 
+    def _reveals_slow_link(self, attempt: Attempt) -> bool:
+        """Report whether a response gives the first sample of the round trip, although the server may have waited.
+
+        A server that accepts heartbeats defers its response after one interval, so any further delay is the link's.
+        """
+        if self._cluster.link.round_trip() or self._request.stream:
+            return False
+        headers = attempt.exchange.headers
+        was_prompt = "mosaik-heartbeat" in headers and "mosaik-deferred" not in headers
+        return was_prompt and time.monotonic() > attempt.started + self._interval
+
     def _advance(self, attempt: Attempt) -> Response | None:
         """Continue an attempt whose socket is ready, and return its response if it has succeeded."""
         exchange = attempt.exchange
@@ -319,7 +330,7 @@ class Attempts:
             return None
         self._flight.attempts.remove(attempt)
         exchange.server.id = exchange.headers.get("mosaik-server", exchange.server.id)
-        if not self._request.wait and (status < 300 or status == 404):
+        if (not self._request.wait and (status < 300 or status == 404)) or self._reveals_slow_link(attempt):
             self._cluster.link.record(attempt.started, len(self._request.body), len(exchange.body))
         elif self._request.stream and status == 200:
             self._cluster.link.record_wait(attempt.started)

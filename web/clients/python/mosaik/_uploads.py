@@ -31,11 +31,16 @@ async def probe_upload(
     silence = upload_time - link.hedge_delay()
     if link.is_distant():  # The first probe needs a new connection while the upload overflows the link's queue.
         silence = max(silence, MAX_SILENCE + link.allowance())
+    assumes_near = not link.round_trip()  # The first probe of a new client measures the link.
     with contextlib.suppress(Exception):  # If the error persists, the next attempt reports it.
         while attempt in flight.attempts and time.monotonic() < attempt.upload_until:
             probe = Request("GET", "about", hedge_after=silence, stop=stop, affinity=Affinity(index))
-            if not await send(attempt, probe):
+            if await send(attempt, probe):
+                silence = MAX_SILENCE + link.allowance()  # A lost packet must not restart the upload.
+                await cluster.runtime.wait_flag(stop, HEARTBEAT)
+            elif assumes_near and link.is_distant():  # The hedge was too early, so another probe gets the time left.
+                silence = attempt.started + MAX_SILENCE - time.monotonic()
+            else:
                 break
-            silence = MAX_SILENCE + link.allowance()  # A lost packet must not restart the upload.
-            await cluster.runtime.wait_flag(stop, HEARTBEAT)
+            assumes_near = False
     attempt.upload_until = 0
