@@ -57,8 +57,8 @@ func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 }
 
 // fill fills a node's disk and writes until the disk stalls or the timeout expires. It reports whether the disk has stalled.
-// The store preallocates its WAL in steps of about 18 MiB, so fill sends large commands to use up that space. It sends them
-// through another node, because this one rejects them.
+// The store reuses the space of its WALs until four memtables of 16 MiB are full, so fill sends large commands. It
+// sends them through another node, because this one rejects them.
 func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout time.Duration) (stalled bool, err error) {
 	if n.process() == nil {
 		return false, nil
@@ -70,7 +70,7 @@ func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout t
 		client, number := fi.load.newClientID(), uint64(0)
 		write = func() {
 			number++
-			fi.load.sendLarge(client, p, number, group, 64<<10)
+			fi.load.sendLarge(client, p, number, group, 256<<10)
 		}
 	}
 	for deadline := time.Now().Add(timeout); !stalled && time.Now().Before(deadline) && fi.sleep(ctx, time.Millisecond); {

@@ -5,6 +5,7 @@ package faultrun
 import (
 	"bufio"
 	"context"
+	cryptorand "crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -404,6 +405,7 @@ func (s *server) call(ctx context.Context, q request) (response, groups.Index, e
 	switch q.Kind {
 	case "do":
 		q.Command.Pad = make([]byte, q.Pad)
+		cryptorand.Read(q.Command.Pad) // The store would compress zeros, so that they fit on a nearly full disk.
 		res, err = g.Execute(ctx, q.Command)
 	case "read":
 		res, err = g.Query(ctx, query{Key: q.Key}, groups.Strong)
