@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -57,6 +58,10 @@ func run(addr string) error {
 			// A failed release needs no handling, because the lease expires.
 			if err := campaign(ctx, services, addr, lead); err != nil && ctx.Err() == nil {
 				log.Print(err)
+				select { // A lasting error, such as a full quota, must not cause a busy loop.
+				case <-time.After(time.Second):
+				case <-ctx.Done():
+				}
 			}
 		}
 		return nil
