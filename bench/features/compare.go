@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -177,7 +178,7 @@ func compareOnClusters(ctx context.Context, r *rivals, rows []comparison, env ..
 		return slices.ContainsFunc(rows, func(row comparison) bool { return row.rival == rival })
 	}
 	if needs("etcdctl") {
-		if r.etcd, _, err = startAndWrite(ctx, &c, 3, etcdMembers, "POST", etcdPut, etcdEntry); err != nil {
+		if r.etcd, err = startEtcd(ctx, &c); err != nil {
 			return err
 		}
 	}
@@ -191,6 +192,36 @@ func compareOnClusters(ctx context.Context, r *rivals, rows []comparison, env ..
 	}
 	printComparisons(ctx, t, rows)
 	return nil
+}
+
+// startEtcd starts three members and returns the URL of the leader, because mosaik's clients use the leader too.
+func startEtcd(ctx context.Context, c *harness.Cleanup) (string, error) {
+	first, _, err := startAndWrite(ctx, c, 3, etcdMembers, "POST", etcdPut, etcdEntry)
+	if err != nil {
+		return "", err
+	}
+	out, err := output(exec.CommandContext(ctx, "etcdctl", "--endpoints", first, "endpoint", "status", "--cluster", "-w", "json"))
+	if err != nil {
+		return "", err
+	}
+	var members []struct {
+		Endpoint string
+		Status   struct {
+			Leader uint64
+			Header struct {
+				Member uint64 `json:"member_id"`
+			}
+		}
+	}
+	if err := json.Unmarshal(out, &members); err != nil {
+		return "", err
+	}
+	for _, m := range members {
+		if m.Status.Header.Member == m.Status.Leader {
+			return m.Endpoint, nil
+		}
+	}
+	return "", fmt.Errorf("etcd has no leader: %s", out)
 }
 
 // startRedis installs redis-py, starts a server, and returns its port.

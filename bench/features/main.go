@@ -7,8 +7,9 @@
 //
 // # Comparison
 //
-// The first table compares three "mosaik node" processes with three members of etcd, both with their default options,
-// and with one Redis server that syncs each write. The rows against JetStream are one round of ./logclients.
+// The first table compares three "mosaik node" processes with three members of etcd, and with one Redis server that
+// syncs each write. The rows for the start use default options. In the others, mosaik prefers one node as its leader,
+// and HTTP clients and etcdctl use the leader. The rows against JetStream are one round of ./logclients.
 // The time to the first write begins before the first process starts. It ends when an HTTP client, which is the same
 // for both systems, has written a key. That client repeats a failed request every 2 ms.
 //
