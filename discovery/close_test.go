@@ -53,6 +53,26 @@ func TestGracefulDeparture(t *testing.T) {
 	})
 }
 
+// A command can finish while its peer is still serving its sync, and that peer then rejects a second stream.
+func TestDepartureDuringSync(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		witness := w.node()
+		leaver := w.start(nodeOptions{bootstrap: []*testNode{witness}, transient: true})
+		time.Sleep(time.Second)
+		events := witness.recordEvents(t)
+		forget, ok := witness.syncs.acquireInbound(t.Context(), leaver.self)
+		if !ok {
+			t.Fatal("the witness is already serving a sync")
+		}
+		time.AfterFunc(50*time.Millisecond, forget)
+		leaver.stop()
+		<-witness.syncs.serving
+		if e := events.waitFor(t, time.Minute, Departed, leaver); e.Reason != Left {
+			t.Errorf("%v", e)
+		}
+	})
+}
+
 // The neighbor aborts the link without reading the departure, as it does with one of two simultaneous dials.
 func TestDepartureOnAbortedLink(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {

@@ -6,8 +6,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
@@ -104,22 +106,36 @@ func (d *Discovery) nonNeighbors(links []*neighbor, n int) []PeerID {
 	return out[:min(n, len(out))]
 }
 
-// notify sends updates to a peer on a new stream, and waits for the acknowledgment.
+// notifyBackoff spaces the attempts of notify.
+var notifyBackoff = backoff.Exponential(2*time.Millisecond, 100*time.Millisecond)
+
+// notify sends updates to a peer on a new stream, and waits for the acknowledgment or until ctx is done. The peer
+// rejects the stream while it is still serving a sync of this node, so notify then tries again.
 func (d *Discovery) notify(ctx context.Context, p PeerID, updates wire.Updates) {
+	for failures := 1; link.CodeOf(d.notifyOnce(ctx, p, updates)) == link.CodeOverloaded; failures++ {
+		if !backoff.Sleep(ctx, notifyBackoff.Delay(failures, rand.Float64())) {
+			return
+		}
+	}
+}
+
+func (d *Discovery) notifyOnce(ctx context.Context, p PeerID, updates wire.Updates) error {
 	s, err := d.host.Open(ctx, p, protocolSync)
 	if err != nil {
-		return
+		return err
 	}
 	if !d.streams.track(s) {
-		return
+		return ErrClosed
 	}
 	defer d.streams.untrack(s)
 	x := d.newExchange(s, s)
+	defer x.w.Abort(link.CodeSuccess)
 	if deadline, ok := ctx.Deadline(); ok {
 		s.SetReadDeadline(deadline)
 	}
-	if x.write(ctx, updates) == nil {
-		x.read()
+	if err := x.write(ctx, updates); err != nil {
+		return err
 	}
-	x.w.Abort(link.CodeSuccess)
+	_, err = x.read()
+	return err
 }
