@@ -3,6 +3,7 @@ package discovery
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // discovery: depart/graceful_departure
@@ -71,6 +73,16 @@ func TestDepartureDuringSync(t *testing.T) {
 			t.Errorf("%v", e)
 		}
 	})
+}
+
+func TestSyncWithDepartingPeerIsNoProblem(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[link.Code]bool{link.CodeCancelled: false, link.CodeShutdown: false, link.CodeTimeout: true} {
+		s := Status{LastSync: SyncStatus{Err: &link.CloseError{Code: code, Remote: true}}}
+		if got := slices.Contains(s.NoteCodes(), status.CodeSyncFailed); got != want {
+			t.Errorf("%v: the status has the note: %t, want %t", code, got, want)
+		}
+	}
 }
 
 // The neighbor aborts the link without reading the departure, as it does with one of two simultaneous dials.

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -315,8 +316,12 @@ const noAddressNote = "the addresses of this host are unknown, so other nodes ca
 
 // isDeparture reports whether a sync failed because the peer shut down gracefully.
 func isDeparture(err error) bool {
-	code := link.CodeOf(err)
-	return code == link.CodeShutdown || code == link.CodeDeparted
+	closed, ok := errors.AsType[*link.CloseError](err)
+	if !ok {
+		return false
+	}
+	canceledByPeer := closed.Remote && closed.Code == link.CodeCancelled // as it does with the syncs that it is serving
+	return canceledByPeer || closed.Code == link.CodeShutdown || closed.Code == link.CodeDeparted
 }
 
 // Notes returns one sentence for each problem that may keep peers away.
