@@ -14,12 +14,12 @@ spec:
           securityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000}
           initContainers:
             - name: create         # curl keeps the mode of an existing file
-              image: busybox
+              image: busybox:1.38.0
               args: [install, -m, "600", /dev/null, /backups/new.tar]
               resources: {requests: {cpu: 100m, memory: 32Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
             - name: fetch
-              image: curlimages/curl
+              image: curlimages/curl:8.24.0
               command: [sh, -c]    # the host's process list would show a token in the arguments of curl
               args: ['echo "Authorization: Bearer $TOKEN" | curl -fsS -H @- -o /backups/new.tar http://shop-api:8080/api/backup']
               env:
@@ -34,7 +34,7 @@ spec:
               volumeMounts: [{name: backups, mountPath: /backups}]
           containers:
             - name: keep           # one backup per weekday; or upload it to object storage
-              image: busybox
+              image: busybox:1.38.0
               args: [sh, -c, "sync && mv /backups/new.tar /backups/shop-`date +%a`.tar"]
               resources: {requests: {cpu: 100m, memory: 32Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
