@@ -7,16 +7,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"io"
 	"log"
-	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -52,35 +47,6 @@ func TestFeatures(t *testing.T) {
 				t.Parallel()
 				s.script(t, x.client, s.nodes[0].url, x.script, scenario).Finish()
 			})
-		}
-	}
-}
-
-// A server of v0.14 rejects the parameter existing. Pools must keep working there.
-func TestPoolsWithoutExistingParameter(t *testing.T) {
-	t.Parallel()
-	s := newStore(t, 1, "")
-	target, err := url.Parse(s.nodes[0].url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httputil.NewSingleHostReverseProxy(target)
-	for _, c := range []client{python, node} {
-		var rejections atomic.Int64
-		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !r.URL.Query().Has("existing") {
-				proxy.ServeHTTP(w, r)
-				return
-			}
-			rejections.Add(1)
-			w.Header().Set("Content-Type", "application/json")
-			w.WriteHeader(http.StatusBadRequest)
-			io.WriteString(w, `{"code":"invalid_argument","message":"unknown parameter","field":"existing","effect":"none"}`)
-		}))
-		t.Cleanup(old.Close)
-		s.script(t, c, old.URL, "features", "trimmed").Finish()
-		if n := rejections.Load(); n < 1 || n > 3 {
-			t.Errorf("%s: the server has rejected %d requests, want at most one for each of three pools", c.extension, n)
 		}
 	}
 }

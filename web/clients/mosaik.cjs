@@ -1174,8 +1174,7 @@ var Claim = class {
     const age = stopwatch();
     const limits = { timeout, wait, signal: this.#stopped.signal };
     await this.ask("extend", {
-      query: this.#query,
-      optional: { wait },
+      query: { ...this.#query, wait },
       delivery: "repeatable",
       lane: "renewal",
       ...limits
@@ -1675,7 +1674,6 @@ var Plan = class {
     this.#cluster = cluster;
     this.#request = request;
     this.deadline = this.#initialDeadline = deadline;
-    this.optional = { ...request.optional };
     this.index = request.affinity?.server ?? (needsSpace ? cluster.serverWithSpace() : cluster.current);
     this.pin = cluster.servers[this.index].id;
     if (request.serverTimeout)
@@ -1900,7 +1898,7 @@ var Retries = class {
    * @param {Attempt} attempt @param {string} responder @param {ParsedResponse} response
    * @returns {MosaikError | undefined}
    */
-  rejected({ server, pin, optional, token }, responder, response) {
+  rejected({ server, pin, token }, responder, response) {
     const flight = this.#flight;
     const plan = this.#plan;
     const error = this.#responseError(response);
@@ -1909,11 +1907,6 @@ var Retries = class {
       return void this.#slotRejected(server, error, recorded);
     if (flight.pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return void this.#misdirected(server, responder, error);
-    }
-    if (error.status === 400 && optional.includes(error.field)) {
-      delete plan.optional[error.field];
-      plan.repeatAt(server);
-      return;
     }
     if (error.effect === "unknown") flight.responseLost();
     if (error.status === 401 && this.#cluster.token.reject(token)) {
@@ -2203,7 +2196,6 @@ var Attempts = class _Attempts {
       controller: new AbortController(),
       started,
       pin,
-      optional: Object.keys(plan.optional),
       token: this.#cluster.token.value,
       first: flight.count === 1,
       uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
@@ -2294,7 +2286,7 @@ var Attempts = class _Attempts {
     const timeout = serverTimeout ? { timeout: Math.min(serverTimeout, left) } : {};
     let http, result;
     try {
-      const url = server.url + path + queryText({ ...query, ...plan.optional, ...timeout });
+      const url = server.url + path + queryText({ ...query, ...timeout });
       http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
@@ -2752,11 +2744,11 @@ var Transport = class {
     const backoff = new Backoff();
     const { existence } = this;
     const affinity = {};
-    const poll = (wait) => ({
+    const poll = (wait, placement) => ({
       ...content,
       method: "POST",
       path,
-      query: { ...query, ...existence?.query(), wait, timeout: 1e4 },
+      query: { ...query, ...existence?.query(), wait, timeout: 1e4, ...placement },
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
@@ -2787,12 +2779,10 @@ var Transport = class {
           const longest = found ? maxWait * this.cluster.pollStretch() : 0;
           const { lane, wait } = await turns.nextPoll(longest, unanswered || keepsPlace);
           keepsPlace = isLock && longest > 0 && wait >= longest;
-          const optional = { keep_place: keepsPlace, place };
           const pollAge = stopwatch();
           [unanswered, polledAt] = [true, performance.now()];
           const grant = await this.ask({
-            ...poll(wait),
-            optional,
+            ...poll(wait, { keep_place: keepsPlace, place }),
             lane,
             timeout: wait + this.timeout,
             extensible: true,
@@ -2813,7 +2803,6 @@ var Transport = class {
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError) place = e._body.place ?? place;
-          if (existence?.noteRejection(e)) continue;
           const isBusyOrBehind = hasCode(e, "aborted") || e instanceof MosaikError && e.status === 410;
           if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
@@ -2868,7 +2857,7 @@ var StepTransport = class extends Transport {
   /** @override @param {APIRequest} request */
   async send(request) {
     if (request.method === "GET") return super.send(request);
-    const query = { ...request.query, ...this.#query, strict: "true" };
+    const query = { ...request.query, ...this.#query };
     const send = () => super.send({ ...request, query, delivery: "repeatable" });
     return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }
@@ -3491,7 +3480,6 @@ var JobBatcher = class {
         const remaining = finished.filter((_, i) => !settled.includes(value.done[i]));
         return { jobs: value.jobs, remaining, loss: value.trimmed };
       } catch (e) {
-        if (this.#transport.existence?.noteRejection(e)) continue;
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */
         e.effect === "unknown";
         const hasFinished = finished.length + this.#finished.length > 0;
@@ -3517,23 +3505,11 @@ var JobBatcher = class {
 var fitsBatch = (result) => result === void 0 || encoded(result).length <= maxBatchedResult;
 
 // javascript/existence.mjs
-var existingRetryDelay = 6e4;
 var Existence = class {
   confirmed = false;
-  #rejectedAt = -Infinity;
   /** Return the parameters for the next request that could create the consumer. @returns {{existing?: string}} */
   query() {
-    const isSupported = performance.now() > this.#rejectedAt + existingRetryDelay;
-    return this.confirmed && isSupported ? { existing: "true" } : {};
-  }
-  /**
-   * Report whether the request must be repeated, because a server of v0.14 has rejected the parameter.
-   * @param {unknown} error
-   */
-  noteRejection(error) {
-    const rejected = error instanceof MosaikError && error.status === 400 && error.field === "existing";
-    if (rejected) this.#rejectedAt = performance.now();
-    return rejected;
+    return this.confirmed ? { existing: "true" } : {};
   }
 };
 
@@ -4195,12 +4171,11 @@ var Queue = class extends Collection {
    * @param {T} value @param {PushOptions & {key?: any, evict?: boolean}} [options] @returns {Promise<any>}
    */
   async push(value, { key, evict = false, ...options } = {}) {
-    const optional = evict ? { evict } : {};
     if (key === void 0) {
-      const request = { method: "POST", path: this._path, optional, ...pushRequest(value, options, {}) };
+      const request = { method: "POST", path: this._path, ...pushRequest(value, options, { evict }) };
       return (await this._transport.ask(request)).key;
     }
-    await this._write("PUT", "", { ...pushRequest(value, options, { key }), optional });
+    await this._write("PUT", "", pushRequest(value, options, { key, evict }));
     return key;
   }
   /**
@@ -5413,29 +5388,27 @@ var Network = class {
    * @template [T=any]
    * @overload
    * @param {string} name
-   * @param {SourceOptions} [options]
    * @returns {Queue<T>}
    */
   /**
    * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
    * @overload
    * @param {string} name
-   * @param {SourceOptions} [options]
    * @returns {Queue}
    */
-  /** @param {string} name @param {SourceOptions} [options] */
+  /** @param {string} name @param {object} [options] */
   queue(name, options) {
-    checkSourceOptions("queue", options);
+    rejectUnknownOptions("queue", options ?? {});
     return new Queue(this._transport, "queues", name);
   }
   /**
    * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
    * @param {string} name
-   * @param {SourceOptions} [options]
+   * @param {Record<string, never>} [options] must be empty; cursors and worker groups have their own options
    * @returns {Log}
    */
   log(name, options) {
-    checkSourceOptions("log", options);
+    rejectUnknownOptions("log", options ?? {});
     return new Log(this._transport, name);
   }
   /** Return a stream. @param {string} name */
@@ -5597,8 +5570,4 @@ var Network = class {
   }
 };
 var collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "vec" : kind)}/${quoted(name)}`;
-function checkSourceOptions(method, options) {
-  const { strictSteps, ...unknown } = options ?? {};
-  rejectUnknownOptions(method, unknown);
-}
 module.exports = { ...module.exports };

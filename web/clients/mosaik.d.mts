@@ -11,7 +11,6 @@ export type { Job, JobHandler, JobPoolOptions, PushOptions, Trace } from "./type
 export type { JobOptions, JobSpec } from "./types/jobspec.mjs";
 export type { HeldLock, LockOptions } from "./types/leases.mjs";
 export type { AppendOptions, HeldCursor, LogItem, LogReadOptions, Position, Span } from "./types/log.mjs";
-export type { SourceOptions } from "./types/network.mjs";
 export type { PoolOptions } from "./types/pool.mjs";
 export type { CallOptions, ExtraOptions } from "./types/signals.mjs";
 export type { Batch, BatchHandler, StageOptions } from "./types/stage.mjs";

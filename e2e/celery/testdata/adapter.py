@@ -6,7 +6,6 @@ import tempfile
 import time
 import unittest
 from pathlib import Path
-from unittest import mock
 
 import celery
 import kombu
@@ -142,7 +141,7 @@ class TransportTest(unittest.TestCase):
         self.assertEqual(self.connection.default_channel.basic_get(first, no_ack=True).payload, "x")
 
     def test_large_control_message(self):
-        exchange, body = kombu.Exchange("large.pidbox", "fanout"), ["x" * 2_500_000]
+        exchange, body = kombu.Exchange("large.pidbox", "fanout"), ["x" * 5_000_000]
         self.connection.Consumer([kombu.Queue("a.large.pidbox", exchange)], on_message=self.messages.append).consume()
         for headers in ({}, {"ticket": "of a reply"}):
             self.publish("", body, exchange=exchange, headers=headers)
@@ -205,7 +204,7 @@ class BackendTest(unittest.TestCase):
 
     def test_many_children(self):
         app, task = self.app(), celery.uuid()
-        children = [app.AsyncResult(f"{i:01000}") for i in range(1500)]
+        children = [app.AsyncResult(f"{i:04000}") for i in range(1500)]
         request = Context(id=task)
         request.children.extend(children)
         with self.assertLogs("mosaik", "WARNING"):
@@ -220,20 +219,11 @@ class BackendTest(unittest.TestCase):
         app.backend.mark_as_done(task, "x" * 2_000_000, request)
         self.assertEqual(app.AsyncResult(task).children, request.children)
 
-    def test_state_survives_a_lower_limit(self):
-        app, task, large = self.app(), celery.uuid(), "x" * 2_000_000
-        store = app.backend._store
-        ask = store.ask
-
-        def ask_beside_previous_release(request):
-            if len(request.body or b"") > 1 << 20:
-                raise mosaik.Error("resource_exhausted", "a member runs v0.14", status=413)
-            return ask(request)
-
-        with mock.patch.object(store, "ask", ask_beside_previous_release):
-            self.assertRaisesRegex(EncodeError, "v0.14", app.backend.mark_as_done, task, large)  # fails the task
-            app.backend.mark_as_failure(task, ValueError(large))
-        self.assertRaisesRegex(EncodeError, "v0.14", app.AsyncResult(task).get, TIMEOUT)
+    def test_oversized_failure_is_recorded(self):
+        app, task, large = self.app(), celery.uuid(), "x" * 4_000_000
+        self.assertRaisesRegex(EncodeError, "limit", app.backend.mark_as_done, task, large)  # fails the task
+        app.backend.mark_as_failure(task, ValueError(large))
+        self.assertRaisesRegex(EncodeError, "limit", app.AsyncResult(task).get, TIMEOUT)
 
     def test_rpc_is_rejected(self):
         self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")

@@ -97,10 +97,10 @@ const scenarios = {
   async changed() {
     await create();
     await queue.setPolicy({ maxAttempts: 3, backoff: 1 });
-    for (const [source, processes] of [[queue], [queue, 1], [net.queue(queue.name, { strictSteps: false })]]) {
+    for (const processes of [undefined, 1]) {
       for (const kind of ["values", "keys", "method", "twice"]) await queue.push(kind, { key: kind });
       const drained = async () => (await all(queue.items())).every((job) => job.state === "failed");
-      await runUntil(source, processes, drained);
+      await runUntil(queue, processes, drained);
       equal(
         (await all(queue.items()))
           .map((job) => `${job.key} ${job.attempts}`)
@@ -110,10 +110,10 @@ const scenarios = {
       );
     }
     equal(await Promise.all(["values", "keys", "method", "twice", "other"].map((key) => sums.get(key))), [
-      3,
-      3,
-      3,
-      3,
+      2,
+      2,
+      2,
+      2,
       undefined,
     ]);
     const write = (batch) =>

@@ -163,12 +163,12 @@ class Drained:
 def changed() -> None:
     create()
     queue.set_policy(mosaik.JobPolicy(max_attempts=3, backoff=0.001))
-    for source, processes in ((queue, None), (queue, 1), (net.queue(queue.name, strict_steps=False), None)):
+    for processes in (None, 1):
         for kind in ("values", "keys", "method", "twice"):
             queue.push(kind, kind)
-        source.run_pool(change, stop=Drained(), processes=processes)
+        queue.run_pool(change, stop=Drained(), processes=processes)
         equal({job["key"]: job["attempts"] for job in queue.items()}, {"keys": 2, "method": 2, "twice": 3})
-    equal([sums.get(key) for key in ("values", "keys", "method", "twice", "other")], [3, 3, 3, 3, None])
+    equal([sums.get(key) for key in ("values", "keys", "method", "twice", "other")], [2, 2, 2, 2, None])
 
     def write(batch: mosaik.Batch) -> None:
         batch.step(sums, "write").add(str(uuid.uuid4()))

@@ -192,7 +192,6 @@ export class Attempts {
       controller: new AbortController(),
       started,
       pin,
-      optional: Object.keys(plan.optional),
       token: this.#cluster.token.value,
       first: flight.count === 1,
       uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
@@ -293,7 +292,7 @@ export class Attempts {
     const timeout = serverTimeout ? { timeout: Math.min(serverTimeout, left) } : {};
     let http, result;
     try {
-      const url = server.url + path + queryText({ ...query, ...plan.optional, ...timeout });
+      const url = server.url + path + queryText({ ...query, ...timeout });
       http = await resolverOf(server.url).send(client, url, {
         method,
         headers,

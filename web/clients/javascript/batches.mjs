@@ -154,7 +154,6 @@ export class JobBatcher {
         const remaining = finished.filter((_, i) => !settled.includes(value.done[i]));
         return { jobs: value.jobs, remaining, loss: value.trimmed };
       } catch (e) {
-        if (this.#transport.existence?.noteRejection(e)) continue;
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
         const hasFinished = finished.length + this.#finished.length > 0; // Meanwhile, nothing renews their leases.
         const mustComplete = this.#draining.aborted || (hasFinished && age() > this.#query.lease / 4);

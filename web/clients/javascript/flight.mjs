@@ -16,7 +16,6 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {AbortController} controller closes the connection
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
- * @property {string[]} optional the optional parameters that it has
  * @property {string} token
  * @property {boolean} first
  * @property {number} uploadUntil until when a slow upload can explain its silence

@@ -69,12 +69,11 @@ export class Queue extends Collection {
    * @param {T} value @param {PushOptions & {key?: any, evict?: boolean}} [options] @returns {Promise<any>}
    */
   async push(value, { key, evict = false, ...options } = {}) {
-    const optional = evict ? { evict } : {}; // A server without this parameter always evicts.
     if (key === undefined) {
-      const request = { method: "POST", path: this._path, optional, ...pushRequest(value, options, {}) };
+      const request = { method: "POST", path: this._path, ...pushRequest(value, options, { evict }) };
       return (await this._transport.ask(request)).key;
     }
-    await this._write("PUT", "", { ...pushRequest(value, options, { key }), optional });
+    await this._write("PUT", "", pushRequest(value, options, { key, evict }));
     return key;
   }
 

@@ -172,8 +172,7 @@ export class Claim {
     const age = stopwatch();
     const limits = { timeout, wait, signal: this.#stopped.signal };
     await this.ask("extend", {
-      query: this.#query,
-      optional: { wait },
+      query: { ...this.#query, wait },
       delivery: "repeatable",
       lane: "renewal",
       ...limits,

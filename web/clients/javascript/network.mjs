@@ -21,11 +21,6 @@ import { Transport } from "./transport.mjs";
 /** @import { PoolOptions } from "./pool.mjs" */
 
 /**
- * @typedef {object} SourceOptions The options of a queue or a log.
- * @property {boolean} [strictSteps] has no effect
- */
-
-/**
  * Return a client for a network. No connection is opened until the first request.
  *
  * address is the URL of a server or a proxy, and may include the token. Several URLs are given as an array or separated
@@ -83,30 +78,28 @@ export class Network {
    * @template [T=any]
    * @overload
    * @param {string} name
-   * @param {SourceOptions} [options]
    * @returns {Queue<T>}
    */
   /**
    * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
    * @overload
    * @param {string} name
-   * @param {SourceOptions} [options]
    * @returns {Queue}
    */
-  /** @param {string} name @param {SourceOptions} [options] */
+  /** @param {string} name @param {object} [options] */
   queue(name, options) {
-    checkSourceOptions("queue", options);
+    rejectUnknownOptions("queue", options ?? {});
     return new Queue(this._transport, "queues", name);
   }
 
   /**
    * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
    * @param {string} name
-   * @param {SourceOptions} [options]
+   * @param {Record<string, never>} [options] must be empty; cursors and worker groups have their own options
    * @returns {Log}
    */
   log(name, options) {
-    checkSourceOptions("log", options);
+    rejectUnknownOptions("log", options ?? {});
     return new Log(this._transport, name);
   }
 
@@ -277,9 +270,3 @@ export class Network {
 
 /** @param {string} kind @param {string} name */
 const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "vec" : kind)}/${quoted(name)}`;
-
-/** @param {string} method @param {SourceOptions} [options] */
-function checkSourceOptions(method, options) {
-  const { strictSteps, ...unknown } = options ?? {};
-  rejectUnknownOptions(method, unknown);
-}

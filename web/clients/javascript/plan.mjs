@@ -25,8 +25,6 @@ export class Plan {
     this.#cluster = cluster;
     this.#request = request;
     this.deadline = this.#initialDeadline = deadline;
-    /** @type {Record<string, any>} */
-    this.optional = { ...request.optional };
     /** The index of the next attempt's server. */
     this.index = request.affinity?.server ?? (needsSpace ? cluster.serverWithSpace() : cluster.current);
     /** The server process that a pinned request names. */

@@ -66,7 +66,7 @@ export class Retries {
    * @param {Attempt} attempt @param {string} responder @param {ParsedResponse} response
    * @returns {MosaikError | undefined}
    */
-  rejected({ server, pin, optional, token }, responder, response) {
+  rejected({ server, pin, token }, responder, response) {
     const flight = this.#flight;
     const plan = this.#plan;
     const error = this.#responseError(response);
@@ -75,11 +75,6 @@ export class Retries {
       return void this.#slotRejected(server, error, recorded);
     if (flight.pinned && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return void this.#misdirected(server, responder, error);
-    }
-    if (error.status === 400 && optional.includes(error.field)) {
-      delete plan.optional[error.field];
-      plan.repeatAt(server);
-      return;
     }
     if (error.effect === "unknown") flight.responseLost();
     if (error.status === 401 && this.#cluster.token.reject(token)) {

@@ -182,12 +182,12 @@ export class Transport {
     const backoff = new Backoff();
     const { existence } = this;
     const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
-    /** @param {number} wait @returns {APIRequest} */
-    const poll = (wait) => ({
+    /** @param {number} wait @param {{keep_place?: boolean, place?: string}} [placement] @returns {APIRequest} */
+    const poll = (wait, placement) => ({
       ...content,
       method: "POST",
       path,
-      query: { ...query, ...existence?.query(), wait, timeout: 10_000 },
+      query: { ...query, ...existence?.query(), wait, timeout: 10_000, ...placement },
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
@@ -222,12 +222,10 @@ export class Transport {
           const longest = found ? maxWait * this.cluster.pollStretch() : 0;
           const { lane, wait } = await turns.nextPoll(longest, unanswered || keepsPlace);
           keepsPlace = isLock && longest > 0 && wait >= longest;
-          const optional = { keep_place: keepsPlace, place };
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           [unanswered, polledAt] = [true, performance.now()];
           const grant = await this.ask({
-            ...poll(wait),
-            optional,
+            ...poll(wait, { keep_place: keepsPlace, place }),
             lane,
             timeout: wait + this.timeout,
             extensible: true,
@@ -248,7 +246,6 @@ export class Transport {
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError) place = e._body.place ?? place;
-          if (existence?.noteRejection(e)) continue;
           const isBusyOrBehind = hasCode(e, "aborted") || (e instanceof MosaikError && e.status === 410);
           if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
@@ -309,8 +306,7 @@ export class StepTransport extends Transport {
   /** @override @param {APIRequest} request */
   async send(request) {
     if (request.method === "GET") return super.send(request);
-    // Without strict, a server of v0.14 accepts a retry with other keys.
-    const query = { ...request.query, ...this.#query, strict: "true" };
+    const query = { ...request.query, ...this.#query };
     const send = () => super.send({ ...request, query, delivery: "repeatable" });
     return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
   }

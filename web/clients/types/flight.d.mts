@@ -15,10 +15,6 @@ export type Attempt = {
      * the Mosaik-Server header
      */
     pin: string;
-    /**
-     * the optional parameters that it has
-     */
-    optional: string[];
     token: string;
     first: boolean;
     /**
@@ -36,7 +32,6 @@ export type Attempt = {
  * @property {AbortController} controller closes the connection
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
- * @property {string[]} optional the optional parameters that it has
  * @property {string} token
  * @property {boolean} first
  * @property {number} uploadUntil until when a slow upload can explain its silence

@@ -8,12 +8,6 @@ import type { ServedFunction } from "./functions.mjs";
 import type { HeldLock, LockOptions } from "./leases.mjs";
 import type { CallOptions, ExtraOptions } from "./signals.mjs";
 import type { PoolOptions } from "./pool.mjs";
-export type SourceOptions = {
-    /**
-     * has no effect
-     */
-    strictSteps?: boolean;
-};
 /** @import { ConnectOptions } from "./cluster.mjs" */
 /** @import { CollectionConfig, CollectionInfo, CollectionKind } from "./config.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
@@ -21,10 +15,6 @@ export type SourceOptions = {
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
-/**
- * @typedef {object} SourceOptions The options of a queue or a log.
- * @property {boolean} [strictSteps] has no effect
- */
 /**
  * Return a client for a network. No connection is opened until the first request.
  *
@@ -62,42 +52,38 @@ export declare class Network {
      * @template [T=any]
      * @overload
      * @param {string} name
-     * @param {SourceOptions} [options]
      * @returns {Queue<T>}
      */
     /**
      * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
      * @overload
      * @param {string} name
-     * @param {SourceOptions} [options]
      * @returns {Queue}
      */
-    /** @param {string} name @param {SourceOptions} [options] */
-    queue<T = any>(name: string, options?: SourceOptions): Queue<T>;
+    /** @param {string} name @param {object} [options] */
+    queue<T = any>(name: string): Queue<T>;
     /**
      * Return a job queue whose values have the type T.
      * @template [T=any]
      * @overload
      * @param {string} name
-     * @param {SourceOptions} [options]
      * @returns {Queue<T>}
      */
     /**
      * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
      * @overload
      * @param {string} name
-     * @param {SourceOptions} [options]
      * @returns {Queue}
      */
-    /** @param {string} name @param {SourceOptions} [options] */
-    queue(name: string, options?: SourceOptions): Queue;
+    /** @param {string} name @param {object} [options] */
+    queue(name: string): Queue;
     /**
      * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
      * @param {string} name
-     * @param {SourceOptions} [options]
+     * @param {Record<string, never>} [options] must be empty; cursors and worker groups have their own options
      * @returns {Log}
      */
-    log(name: string, options?: SourceOptions): Log;
+    log(name: string, options?: Record<string, never>): Log;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**

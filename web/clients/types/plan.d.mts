@@ -5,8 +5,6 @@ import type { APIRequest } from "./request.mjs";
 export declare class Plan {
     #private;
     deadline: number;
-    /** @type {Record<string, any>} */
-    optional: Record<string, any>;
     /** The index of the next attempt's server. */
     index: number;
     /** The server process that a pinned request names. */

@@ -45,10 +45,6 @@ export type APIRequest = {
      */
     hedgeAfter?: number;
     /**
-     * parameters that are dropped if a server rejects them
-     */
-    optional?: Record<string, any>;
-    /**
      * how long the server may take to respond
      */
     wait?: number;
@@ -144,7 +140,6 @@ export type APIResponse = {
  * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
  * @property {number} [downloadTimeout] replaces a shorter timeout once a large response is arriving
  * @property {number} [hedgeAfter] the minimum hedge delay
- * @property {Record<string, any>} [optional] parameters that are dropped if a server rejects them
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error
  *   arrives.

@@ -25,7 +25,7 @@ export declare class Retries {
      * @param {Attempt} attempt @param {string} responder @param {ParsedResponse} response
      * @returns {MosaikError | undefined}
      */
-    rejected({ server, pin, optional, token }: Attempt, responder: string, response: ParsedResponse): MosaikError | undefined;
+    rejected({ server, pin, token }: Attempt, responder: string, response: ParsedResponse): MosaikError | undefined;
     /** Abandon all attempts, and return the exception for the request. */
     failure(): MosaikError | MustPinError;
 }

@@ -200,7 +200,7 @@ class Attempts:
         flight.count += 1
         flight.key.sent, plan.rejected_token = True, ""
         plan.next_at = time.monotonic() + self._allowed_silence(server)
-        query = {**request.query, **plan.optional}
+        query = dict(request.query)
         if request.server_timeout:
             remaining = max(plan.server_deadline() - time.monotonic(), 0.001)
             query["timeout"] = duration_string(min(request.server_timeout, remaining))
@@ -212,7 +212,7 @@ class Attempts:
             self._get_retries().retry(no_response(server, e))
             return
         pin, tls = headers.get("Mosaik-Server", ""), cluster.trust.context if cluster.trust else None
-        attempt = Attempt(exchange, time.monotonic(), pin, plan.optional, token, tls, flight.count == 1)
+        attempt = Attempt(exchange, time.monotonic(), pin, token, tls, flight.count == 1)
         if len(request.body) > (SMALL_BODY if flight.pinned else cluster.link.quick_body):
             attempt.upload_until = attempt.started + cluster.link.allowance() + len(request.body) / MIN_RATE
         flight.attempts.append(attempt)

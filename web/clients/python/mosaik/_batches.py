@@ -198,8 +198,6 @@ class JobBatcher:
             except StoppedError:
                 return []
             except Error as e:
-                if existence and existence.note_rejection(e):
-                    continue
                 may_have_claims = may_have_claims or (count > 0 and e.effect == "unknown")
                 if not is_temporary(e):
                     rejections += 1

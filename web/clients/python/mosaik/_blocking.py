@@ -92,12 +92,12 @@ class Network:
         """Return a write-once cell. The ok field of put's result reports whether that write set the value."""
         return Cell(self._core.once(name))
 
-    def queue(self, name: str, *, strict_steps: bool = False) -> Queue:
-        """Return a job queue. strict_steps has no effect."""
+    def queue(self, name: str) -> Queue:
+        """Return a job queue."""
         return Queue(self._core.queue(name))
 
-    def log(self, name: str, *, strict_steps: bool = False) -> Log:
-        """Return a durable log. strict_steps has no effect."""
+    def log(self, name: str) -> Log:
+        """Return a durable log."""
         return Log(self._core.log(name))
 
     def stream(self, name: str) -> Stream:

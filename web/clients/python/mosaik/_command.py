@@ -68,7 +68,6 @@ def _parsers() -> tuple[argparse.ArgumentParser, argparse.ArgumentParser]:
         help="process items with the same value of this field in order",
     )
     add("--start", metavar="POSITION", default="", help="where a new worker group starts (default: oldest)")
-    add("--strict-steps", action="store_true", help=argparse.SUPPRESS)  # has no effect
     add("--processes", metavar="N", type=int, default=_usable_cpus(), help="(default: the number of usable CPUs)")
     add("--max-jobs-per-child", metavar="N", type=int, help="replace a child process after this many jobs")
     add("--on-child-start", metavar="MODULE:HOOK", action=_Once, help="called in each child before its first job")

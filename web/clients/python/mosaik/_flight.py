@@ -24,7 +24,6 @@ class Attempt:
     exchange: Exchange
     started: float
     pin: str  # the Mosaik-Server header
-    optional: dict[str, str]  # the optional parameters that it has
     token: str
     tls: ssl.SSLContext | None
     first: bool

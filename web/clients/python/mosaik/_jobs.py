@@ -103,13 +103,12 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         With evict, the queue instead drops its newest waiting job of the lowest priority, which may be this one.
         trace has the W3C headers traceparent, tracestate and baggage. The queue passes them on as Job.trace.
         """
-        query = parameters(priority=self._transport.encoder.text(priority), delay=delay)
+        query = parameters(priority=self._transport.encoder.text(priority), delay=delay, evict=bool(evict))
         if key is not None:
             query["key"] = self._transport.encoder.key(key)
         method, headers = "POST" if key is None else "PUT", trace_headers(trace)
-        optional = parameters(evict=bool(evict))  # A server without this parameter always evicts.
         result = await self._transport.ask(
-            Request(method, self._path, query, self._transport.encoder.value(value), headers, optional=optional)
+            Request(method, self._path, query, self._transport.encoder.value(value), headers)
         )
         return result["key"] if key is None else key
 

@@ -140,10 +140,9 @@ class Claim:
         request = Request(
             "POST",
             self.path + "/extend",
-            {} if self._fixed else parameters(lease=self.duration),
+            parameters(lease=None if self._fixed else self.duration, wait=wait),
             delivery=Delivery.REPEATABLE,
             timeout=timeout,
-            optional=parameters(wait=wait),
             wait=wait,
             stop=self.stopped,
             lane=Lane.RENEWAL,

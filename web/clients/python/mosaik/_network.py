@@ -70,12 +70,12 @@ class AsyncNetwork:
         """Return a write-once cell. The ok field of put's result reports whether that write set the value."""
         return AsyncCell(self._transport, "onces", name)
 
-    def queue(self, name: str, *, strict_steps: bool = False) -> AsyncQueue:
-        """Return a job queue. strict_steps has no effect."""
+    def queue(self, name: str) -> AsyncQueue:
+        """Return a job queue."""
         return AsyncQueue(self._transport, "queues", name)
 
-    def log(self, name: str, *, strict_steps: bool = False) -> AsyncLog:
-        """Return a durable log. strict_steps has no effect."""
+    def log(self, name: str) -> AsyncLog:
+        """Return a durable log."""
         return AsyncLog(self._transport, name)
 
     def stream(self, name: str) -> AsyncStream:

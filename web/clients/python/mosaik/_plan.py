@@ -22,7 +22,6 @@ class Plan:
         """needs_space makes the first attempt avoid the servers that were full recently."""
         self._cluster, self._request = cluster, request
         self.deadline = self._initial_deadline = deadline
-        self.optional = request.optional  # It is replaced, never changed.
         self.index = cluster.server_with_space() if needs_space else cluster.current  # of the next attempt's server
         if request.affinity and request.affinity.server is not None:
             self.index = request.affinity.server

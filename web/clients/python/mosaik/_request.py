@@ -39,7 +39,6 @@ class Request:
     extensible: bool = False  # transfers extend timeout if they extend the client's timeout
     excludes_lag: bool = False  # timeout excludes the program's own delays; a started shutdown does that too
     download_timeout: float = 0  # replaces a shorter timeout once a large response is arriving
-    optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that are dropped if rejected
     wait: float = 0  # how long the server may take to respond
     hedge_after: float = 0  # the minimum hedge delay
     heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does

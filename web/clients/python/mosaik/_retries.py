@@ -54,10 +54,6 @@ class Retries:
             error.effect = "none"  # Another server has rejected this attempt without applying it.
             self._misdirected(server, responder, error)
             return
-        if error.status == 400 and error.field in attempt.optional:
-            plan.optional = {name: value for name, value in plan.optional.items() if name != error.field}
-            plan.repeat_at(server)
-            return
         if error.effect == "unknown":
             flight.response_lost()
         if error.status == 401 and self._cluster.token.reject(attempt.token):

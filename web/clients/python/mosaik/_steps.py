@@ -135,6 +135,5 @@ class StepTransport(Transport):
         if request.method == "GET":
             return await super().send(request)
         with self._uses.use(self._query, self.cluster.servers[0].url, request):
-            # Without strict, a server of v0.14 accepts a retry with other keys.
-            query = {**request.query, **self._query, "strict": "true"}
+            query = {**request.query, **self._query}
             return await super().send(dataclasses.replace(request, query=query, delivery=Delivery.REPEATABLE))

@@ -170,15 +170,14 @@ class Transport:
 
         is_lock, place = path.startswith(("locks/", "keyedlocks/")), None  # The place is among a lock's waiters.
 
-        def poll(lane: Lane, wait: float, timeout: float, stop: Flag | None, **optional: object) -> Request:
-            limits = parameters(wait=wait, timeout=10)
+        def poll(lane: Lane, wait: float, timeout: float, stop: Flag | None, **placement: object) -> Request:
+            own = parameters(wait=wait, timeout=10, **placement)
             return Request(
                 "POST",
                 path,
-                {**query, **limits, **(existence.query() if existence else {})},
+                {**query, **own, **(existence.query() if existence else {})},
                 body,
                 headers=headers or {},
-                optional=parameters(**optional),
                 timeout=wait + timeout,
                 extensible=timeout > 0,
                 wait=wait or 0.001,
@@ -235,8 +234,6 @@ class Transport:
                     except Error as e:
                         found, unanswered = found or e.code == "aborted", e.code != "aborted" and key.uncertain
                         place = e._body.get("place", place)
-                        if existence and existence.note_rejection(e):
-                            continue
                         if existence and (e.code == "aborted" or e.status == 410):  # Another reader, or a loss.
                             existence.confirmed = True
                         if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.

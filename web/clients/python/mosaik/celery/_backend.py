@@ -23,7 +23,7 @@ from .._errors import Error, is_missing, is_temporary, logger
 from .._request import Request
 from ._chords import Chord
 from ._publishers import call, chord_patience
-from ._store import MAX_BATCH_BYTES, MAX_VALUE_BYTES, open_store, too_large
+from ._store import MAX_VALUE_BYTES, open_store, too_large
 from ._waiting import MAX_WATCHED, watch
 
 Meta = dict[str, Any]  # the state of a task, with its result
@@ -95,40 +95,27 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
         self, write: Callable[[str], T], task_id: str, result: Any, state: str, traceback: Any, request: Any
     ) -> T:
         """Pass an encoded state to write, which is repeated through outages. Raise EncodeError if it is too large."""
-
-        def send(text: str) -> T:
-            try:
-                return self._store.retry(lambda: write(text))
-            except Error as e:
-                if e.status != 413:  # The limit is lower while a member runs v0.14.
-                    raise
-                raise EncodeError(f"the result is too large: {e}") from e
-
         try:
-            return send(self._fit({**self._get_result_meta(result, state, traceback, request), "task_id": task_id}))
+            text = self._fit({**self._get_result_meta(result, state, traceback, request), "task_id": task_id})
         except EncodeError as e:
             if state not in states.EXCEPTION_STATES:
                 raise
             # Celery would record nothing if the failure itself cannot be stored.
             meta = self._get_result_meta(self.prepare_exception(e), state, None, None)
-            return send(self.encode({**meta, "task_id": task_id, "children": []}))
+            text = self.encode({**meta, "task_id": task_id, "children": []})
+        return self._store.retry(lambda: write(text))
 
     def _fit(self, full: Meta) -> str:
         """Encode a state, with as much of Celery's own metadata as the size limit allows."""
-        for limit in (MAX_BATCH_BYTES, MAX_VALUE_BYTES):  # Metadata alone must not exclude v0.14 from the map.
-            meta, text = full, self._serialize(full)
-            while (size := len(encoded(text))) > limit:
-                if children := meta.get("children"):
-                    meta = {**meta, "children": children[: len(children) // 2]}
-                elif meta.get("args") or meta.get("kwargs"):  # result_extended adds them.
-                    meta = {**full, "args": None, "kwargs": None}
-                else:
-                    break
-                text = self._serialize(meta)
-            if size <= limit:
-                break
-        else:
-            raise EncodeError(too_large("the result", size))
+        meta, text = full, self._serialize(full)
+        while (size := len(encoded(text))) > MAX_VALUE_BYTES:
+            if children := meta.get("children"):
+                meta = {**meta, "children": children[: len(children) // 2]}
+            elif meta.get("args") or meta.get("kwargs"):  # result_extended adds them.
+                meta = {**full, "args": None, "kwargs": None}
+            else:
+                raise EncodeError(too_large("the result", size))
+            text = self._serialize(meta)
         if omitted := [name for name in full if meta[name] is not full[name]]:
             logger.warning("the result of the task %s is too large for all its %s", meta["task_id"], ", ".join(omitted))
         return text

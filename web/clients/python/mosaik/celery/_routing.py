@@ -10,7 +10,7 @@ from kombu.transport.virtual.exchange import STANDARD_EXCHANGE_TYPES
 from .._encoding import encoded
 from .._errors import Error, logger
 from ._outbox import Outbox, Outgoing
-from ._store import MAX_BATCH_BYTES, Store
+from ._store import MAX_VALUE_BYTES, Store
 from ._subscriptions import split
 
 _MAX_ITEMS = 500  # of an append
@@ -60,7 +60,7 @@ def _batches(values: list[Any]) -> Iterator[list[Any]]:
     total = 0
     for value in values:
         size = len(encoded(value))
-        if batch and (total + size > MAX_BATCH_BYTES or len(batch) == _MAX_ITEMS):
+        if batch and (total + size > MAX_VALUE_BYTES or len(batch) == _MAX_ITEMS):
             yield batch
             batch, total = [], 0
         batch.append(value)

@@ -25,8 +25,7 @@ from .._request import Request, Response, StoppedError
 from .._runtime import Flag, iterate_blocking, run_blocking
 from .._transport import Transport
 
-MAX_VALUE_BYTES = 4_000_000  # of an encoded message or result; leaves room for its key in a write of 4 MiB
-MAX_BATCH_BYTES = 1_000_000  # of a batch, a log item or a state with its metadata, which v0.14 must also accept
+MAX_VALUE_BYTES = 4_000_000  # of an encoded message, batch or result; leaves room for its key in a write of 4 MiB
 _MAX_NAME_BYTES = 54
 _MAX_CONCURRENT_CREATIONS = 16
 _LOG_RETENTION: dict[str, Any] = {"keep_for": 300, "keep_bytes": 64 << 20}

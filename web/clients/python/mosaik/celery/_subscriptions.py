@@ -16,12 +16,12 @@ from .._keys import random_key
 from .._request import Request
 from .._runtime import POLL_INTERVAL, Flag
 from ._inbox import Inbox
-from ._store import MAX_BATCH_BYTES, Store, start_thread
+from ._store import MAX_VALUE_BYTES, Store, start_thread
 
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _MAX_UNDELIVERED = 256  # messages of a subscription that wait for the event loop
 MAX_SPLIT_BYTES = 32 << 20  # of a message in several items; half of what a log retains
-_PART_LENGTH = 450_000  # ASCII characters, which escaping can double
+_PART_LENGTH = MAX_VALUE_BYTES // 2  # ASCII characters, which escaping can double
 _MAX_INCOMPLETE_BYTES = 2 * MAX_SPLIT_BYTES
 
 
@@ -39,7 +39,7 @@ def log_of(exchange: str, routing_key: str) -> tuple[str, str]:
 
 def split(routing_key: str, text: str) -> list[dict[str, Any]]:
     """Return the log items of a message. A large one has several parts."""
-    if len(encoded(text)) <= MAX_BATCH_BYTES:
+    if len(encoded(text)) <= MAX_VALUE_BYTES:
         return [{"routing_key": routing_key, "message": text}]
     common = {"routing_key": routing_key, "id": random_key(), "length": len(text)}
     return [{**common, "offset": i, "part": text[i : i + _PART_LENGTH]} for i in range(0, len(text), _PART_LENGTH)]
