@@ -1,23 +1,30 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"regexp"
-	"strings"
+	"strconv"
 	"testing"
 )
 
-func TestPackageVersionsMatchLatestRelease(t *testing.T) {
-	want := firstMatch(t, "../../../CHANGELOG.md", `(?m)^## v([\d.]+)`)
-	if strings.Count(want, ".") == 1 {
-		want += ".0"
+// The packages have the version of the changelog's first section. An unreleased one is the next minor release.
+func TestPackageVersionsMatchChangelog(t *testing.T) {
+	const changelog = "../../../CHANGELOG.md"
+	minor, err := strconv.Atoi(firstMatch(t, changelog, `(?m)^## v0\.(\d+)`))
+	if err != nil {
+		t.Fatal(err)
 	}
+	if firstMatch(t, changelog, `(?m)^## (\w+)`) == "Unreleased" {
+		minor++
+	}
+	want := fmt.Sprintf("0.%d.0", minor)
 	for file, pattern := range map[string]string{
 		"package.json":   `"version": "(.*)"`,
 		"pyproject.toml": `(?m)^version = "(.*)"`,
 	} {
 		if got := firstMatch(t, "../../clients/"+file, pattern); got != want {
-			t.Errorf("web/clients/%s has version %s, but the latest release in CHANGELOG.md is %s", file, got, want)
+			t.Errorf("web/clients/%s has version %s, but CHANGELOG.md implies %s", file, got, want)
 		}
 	}
 }
