@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
-// A json.RawMessage has the description of a []byte, and v0.14 accepts no other syntax for it. A marker field carries the difference.
-// It is an empty struct, so the encoding is unchanged, and to v0.14 the marked type is one more compatible version.
+// A json.RawMessage has the description of a []byte, and stored descriptions carry the difference in a marker field. It is an empty
+// struct, so the encoding is unchanged, and the marked type is a compatible version of the unmarked one.
 
 // rawJSONSuffix turns the name of a field into the name of its marker. No Go field and no tag can have a colon in its name.
 const rawJSONSuffix = ":json"
@@ -61,7 +61,7 @@ func applyMarkers(root *shape) {
 	}
 }
 
-// isMarkerMember reports whether a member is the marker of a field of s, which v0.14 shows. s itself need not have that marker, because
+// isMarkerMember reports whether a member is the marker of a field of s, as in an export of v0.14. s itself need not have that marker, because
 // the value may have been read from another version of the type.
 func (s *shape) isMarkerMember(name string, member jsonvalue.Raw) bool {
 	marked, ok := strings.CutSuffix(name, rawJSONSuffix)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A program of v0.14 makes the unmarked type the latest version, with which clients write back the values of the marked one.
+// In a store of v0.14, the unmarked type can be the latest version, with which clients write back the values of the marked one.
 func TestUnmarkedTypeAcceptsJSONOfMarked(t *testing.T) {
 	c := Must(JSON("postcard/1", "{Body []u8, N u8}"))
 	for text, want := range map[string]string{

@@ -36,6 +36,13 @@ func (hooks) Gateway() any {
 	})
 }
 
+func (hooks) OnlyUnset() any {
+	return Option(func(o *options) error {
+		o.Retention.OnlyUnset = true
+		return nil
+	})
+}
+
 func (hooks) NeedsReplica(opts any) bool {
 	o, err := parseOptions("any", opts.([]Option))
 	return err == nil && (o.Votes || o.Quota != nil)

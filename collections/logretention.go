@@ -54,25 +54,3 @@ func KeepUnread() Option { return scopeKeepUnread.of(keepUnread(true)) }
 // DiscardUnread ends the effect of [KeepUnread], so that the limits of a [Log] remove items regardless of its consumers. That is
 // the default.
 func DiscardUnread() Option { return scopeDiscardUnread.of(keepUnread(false)) }
-
-// InitialRetention makes [KeepBytes], [KeepFor], [KeepUnread] and [DiscardUnread] apply only to a [Log] in which that setting was
-// never set. Unlike a plain option, a changed value therefore has no effect on an existing log. An option outside of
-// InitialRetention takes precedence.
-func InitialRetention(limits ...Option) Option {
-	return scopeInitialRetention.of(func(o *options) error {
-		for i, limit := range limits {
-			var inner options
-			inner.Retention.LogRetention = o.Retention.Initial
-			if limit != nil {
-				if err := limit(&inner); err != nil {
-					return err
-				}
-			}
-			if len(inner.scopes) != 1 || !inner.scopes[0].isRetention() || inner.scopes[0] == scopeInitialRetention {
-				return fmt.Errorf("collections: InitialRetention: option %d is not KeepBytes, KeepFor, KeepUnread or DiscardUnread", i)
-			}
-			o.Retention.Initial = inner.Retention.LogRetention
-		}
-		return nil
-	})
-}

@@ -55,7 +55,7 @@ func TestFullLogKeepsUnreadItems(t *testing.T) {
 	}, collections.KeepUnread(), collections.KeepBytes(24000), collections.KeepFor(time.Minute))
 }
 
-func TestInitialRetentionKeepsLaterChanges(t *testing.T) {
+func TestFirstOptionsKeepLaterChanges(t *testing.T) {
 	withLog(t, func(t *testing.T, c *logCluster) {
 		ctx, l := t.Context(), c.add()
 		appendPayments(t, l, 1, 1, 0)
@@ -68,8 +68,7 @@ func TestInitialRetentionKeepsLaterChanges(t *testing.T) {
 		if i := must(l.Info(ctx)); i.KeepBytes != 1<<20 || i.KeepUnread || i.Oldest != 1 {
 			t.Errorf("after another handle has opened, the log is %+v", i)
 		}
-		checkRejected(t, l.SetRetention(ctx, collections.InitialRetention(collections.Quota(1))), collections.ErrNotApplied, "option 0 is not KeepBytes")
-	}, collections.InitialRetention(collections.KeepBytes(8000), collections.KeepFor(time.Hour), collections.KeepUnread()))
+	}, collections.KeepBytes(8000), collections.KeepFor(time.Hour), collections.KeepUnread())
 }
 
 func TestOptionsKeepRunTimeChanges(t *testing.T) {
@@ -107,7 +106,7 @@ func TestIneffectiveOptionIsNotRecorded(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		ctx, l := t.Context(), openPayments(t, net.Node(0))
-		checkNoError(t, l.SetRetention(ctx, collections.KeepFor(time.Hour))) // without a record, like an option of v0.14
+		checkNoError(t, l.SetRetention(ctx, collections.KeepFor(time.Hour))) // without a record, like an option in a store of v0.14
 		client := must(collections.NewLogClient[payment](net.Node(1), "payments", collections.KeepFor(time.Minute)))
 		appendPayments(t, client, 1, 1, 0)
 		checkNoError(t, client.Close())

@@ -54,7 +54,6 @@ func (m *MapClient[K, V]) Lookup(ctx context.Context, key K) (Outcome[V], error)
 
 // GetMany is like Lookup for several keys, which it reads at one point in time. It returns one outcome for each key, in the
 // same order. It fails with groups.ErrTooLarge for more than 10,000 keys, or if several entries together exceed 4 MiB.
-// It fails with groups.ErrUnsupportedByMember at a member that runs v0.14.
 func (m *MapClient[K, V]) GetMany(ctx context.Context, keys ...K) ([]Outcome[V], error) {
 	pointers := make([]any, len(keys))
 	for i := range keys {

@@ -32,17 +32,16 @@ type optionScope struct {
 }
 
 var (
-	scopeBounded          = &optionScope{name: "Bounded", kinds: []engine.Kind{engine.KindVec, engine.KindQueue}}
-	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []engine.Kind{engine.KindLog}}
-	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []engine.Kind{engine.KindLog}}
-	scopeJSONValues       = &optionScope{name: "JSONValues", kinds: []engine.Kind{engine.KindMap, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog}}
-	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []engine.Kind{engine.KindLog}}
-	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
-	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}
-	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []engine.Kind{engine.KindMap, engine.KindLock, engine.KindKeyedLock, engine.KindLog}}
-	scopeQuota            = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
-	scopeShareValues      = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}}
-	scopeWithStorage      = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
+	scopeBounded       = &optionScope{name: "Bounded", kinds: []engine.Kind{engine.KindVec, engine.KindQueue}}
+	scopeDiscardUnread = &optionScope{name: "DiscardUnread", kinds: []engine.Kind{engine.KindLog}}
+	scopeJSONValues    = &optionScope{name: "JSONValues", kinds: []engine.Kind{engine.KindMap, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog}}
+	scopeKeepBytes     = &optionScope{name: "KeepBytes", kinds: []engine.Kind{engine.KindLog}}
+	scopeKeepFor       = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
+	scopeKeepUnread    = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}
+	scopeLeaseTime     = &optionScope{name: "LeaseTime", kinds: []engine.Kind{engine.KindMap, engine.KindLock, engine.KindKeyedLock, engine.KindLog}}
+	scopeQuota         = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
+	scopeShareValues   = &optionScope{name: "ShareValues", kinds: []engine.Kind{engine.KindMap, engine.KindCell, engine.KindOnce}}
+	scopeWithStorage   = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
 )
 
 // of returns opt as an option that has this scope.
@@ -83,7 +82,7 @@ func (o *options) checkScopes(k engine.Kind, r role) error {
 
 // isRetention reports whether the option sets the retention of a log.
 func (s *optionScope) isRetention() bool {
-	return slices.Contains([]*optionScope{scopeKeepBytes, scopeKeepFor, scopeKeepUnread, scopeDiscardUnread, scopeInitialRetention}, s)
+	return slices.Contains([]*optionScope{scopeKeepBytes, scopeKeepFor, scopeKeepUnread, scopeDiscardUnread}, s)
 }
 
 // checkOnlyRetention returns an error for a given option that SetRetention does not apply.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
@@ -39,9 +38,8 @@ type Status struct {
 
 // publicStatus converts the engine's status. Its literals have no keys, so that they cannot miss a field.
 func publicStatus(s exchange.Status) Status {
-	values := (&replica.Schema{Types: s.Values}).ValueTypes() // a member of v0.14 also lists the mark of JSON values
 	return Status{
-		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, slices.Clone(values), s.Bound,
+		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, slices.Clone(s.Values), s.Bound,
 		s.Refused, s.Note, publicJobStats(s.Jobs), publicLogInfo(s.Log), s.Group, s.Deduplicates, s.Sources,
 	}
 }

@@ -147,13 +147,6 @@ func TestStepIsRepeatedAfterError(t *testing.T) {
 	})
 }
 
-// The option remains valid.
-func TestStrictStepsOption(t *testing.T) {
-	withStepWorld(t, func(w *stepWorld) {
-		must(collections.NewLogClient[int](w.net.Node(1), "in", collections.StrictSteps()))
-	})
-}
-
 func TestStepWarnings(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		var log syncBuffer

@@ -9,8 +9,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -57,26 +55,6 @@ func TestJSONTagInResponse(t *testing.T) {
 			if e, ok := errors.AsType[*functions.Error](err); !ok || e.Code != functions.Internal {
 				t.Errorf("node %d: a response that does not fit yields %v", i, err)
 			}
-		}
-	})
-}
-
-// A caller of v0.14 cannot decode JSON, so the handler converts the response by the names of the fields.
-func TestServeJSONConvertsForPreviousRelease(t *testing.T) {
-	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
-		old := net.Add(func(c *node.Config) error {
-			newHost := c.NewHost
-			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Versions = transport.Versions{Min: 18, Max: 18}
-				return newHost(cfg)
-			}
-			return nil
-		})
-		net.DiscoverAll(t.Context())
-		serveJSON(t, net.Node(0), "f", func(string) string { return `{"Airline":{"Carrier":"UA"},"dep_delay":40,"ID":"AQI="}` })
-		want := flight{Airline{"UA"}, 0, uid{1, 2}}
-		if got, err := call(t, time.Minute, caller[string, flight](t, old, "f"), ""); err != nil || got != want {
-			t.Errorf("got %+v and %v, want %+v", got, err, want)
 		}
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -219,22 +218,6 @@ func TestListedPeerReportsStoredGroup(t *testing.T) {
 		l.wantWaiting(empty, status.CodeBootstrapBlocked, lanAddress(0)+" has the group", "only in its store")
 		l.wantOneHistory(10*time.Second, empty, l.join(l.Node(0)))
 		equal(l.t, "sum", query(l.t, empty, groups.Strong).Value, 7)
-	})
-}
-
-func TestListedPeerOfPreviousRelease(t *testing.T) {
-	onLAN(t, func(l lan) {
-		l.boot(0, peersOf(0, 1))
-		old := l.boot(1, func(c *node.Config) error {
-			newHost := c.NewHost
-			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Versions = transport.Versions{Min: 18, Max: 18}
-				return newHost(cfg)
-			}
-			return nil
-		})
-		node.Of(old).Host.Handle("held-groups/1", func(s transport.Stream) { s.Abort(0) })
-		l.wantOneHistory(5*time.Second, l.join(l.Node(0)))
 	})
 }
 

@@ -236,7 +236,7 @@ func (s *schema) checkStored(stored []byte) ([]byte, error) {
 	if err := s.checkGuard(storedSchema); err != nil {
 		return nil, err
 	}
-	if storedSchema.description == wire.LargeValues { // v0.14 has taken it for the active type, and has then stopped
+	if storedSchema.description == wire.LargeValues { // a store of v0.14, which has taken the mark for the active type
 		s.guard = storedSchema.guard
 		return s.encode(), nil
 	}

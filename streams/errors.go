@@ -23,7 +23,7 @@ var (
 	// ErrUnsent reports that a producer was closed before its consumers had received all queued items. The consumers
 	// are notified of the number of items that they missed. [mosaik.Network.Close] returns it too.
 	ErrUnsent = node.ErrUnsent
-	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes], or than 1 MiB while a consumer runs v0.14.
+	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes].
 	ErrTooLarge = engine.ErrTooLarge
 	// ErrKeyLimit reports that an item would take a producer with the policy [KeepLatest] beyond [MaxLatestKeys] or
 	// [MaxLatestBytes]. An item of a known key fails only if it is larger than the item that it replaces.

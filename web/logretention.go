@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 )
 
 // retentionChange is the request to change the retention of a log. A missing field keeps its setting, and zero removes a limit.
@@ -66,7 +67,7 @@ func setRetention(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	if queryParam(c.params, initialParam.name, false) {
-		limits = []collections.Option{collections.InitialRetention(limits...)}
+		limits = append(limits, bridge.Collections.OnlyUnset().(collections.Option))
 	}
 	return response{value: outcome{OK: true}}, handleOf[*jsonLog](c).SetRetention(ctx, limits...)
 }

@@ -34,7 +34,7 @@ func TestRawMessageOverHTTP(t *testing.T) {
 		c.want(200, `{"Body":"ImRvbmUi","Data":""}`, "GET", "api/maps/m?key=valid", "")
 		c.want(200, "", "PUT", "api/maps/m?key=bytes", `{"Data":"done"}`)
 		c.want(200, `{"Body":"","Data":"done"}`, "GET", "api/maps/m?key=bytes", "")
-		c.want(200, "", "PUT", "api/maps/m?key=previous", `{"Body":"MQ==","Body:json":{},"Data":""}`) // as v0.14 shows it
+		c.want(200, "", "PUT", "api/maps/m?key=previous", `{"Body":"MQ==","Body:json":{},"Data":""}`) // as in an export of v0.14
 		for key := range bodies {
 			c.want(200, "", "PUT", "api/maps/m?key=copy-"+key, c.want(200, "", "GET", "api/maps/m?key="+key, ""))
 		}

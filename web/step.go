@@ -19,7 +19,7 @@ var (
 	claimParam     = param{"claim", stringParam, "Makes the write a step, which happens once and gives every retry its first response. It is the path of the handler's lease: queues/NAME/jobs/ID, logs/NAME/workers/GROUP/jobs/ID or logs/NAME/cursors/CURSOR/leases/ID. An Idempotency-Key is then ignored."}
 	firstTimeParam = param{"first_time", stringParam, "Time of the first item of a step's batch."}
 	itemTimeParam  = param{"item_time", stringParam, "Time of the item that a worker group has delivered. Its steps and its stable ID require it."}
-	strictParam    = param{"strict", boolParam, "Has no effect. Clients send it because a server of v0.14 otherwise accepts the retry of a step with other keys."}
+	strictParam    = param{"strict", boolParam, "Has no effect. The clients of v0.15 send it."}
 	updateParam    = param{"update", boolParam, "The step belongs to a compare-and-swap loop: a failed precondition is not its outcome, and the response has the value that the step has written."}
 )
 

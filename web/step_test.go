@@ -95,7 +95,6 @@ func TestStepRetryWithOtherKeys(t *testing.T) {
 		for _, strict := range []string{"", "strict=false&", "strict&"} {
 			c.want(0, 409, `"step_reused":true`, "POST maps/c/add?key=bob&"+strict+query+"pay", "1")
 		}
-		// A client of v0.14 omits this parameter if a server rejects it by name.
 		c.want(0, 400, `"field":"repeated"`, "POST maps/c/add?key=ann&repeated=true&"+query+"pay", "1")
 	})
 }

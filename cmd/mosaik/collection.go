@@ -105,12 +105,9 @@ with a dash.`, k.Name),
 	if k.Name == "map" {
 		addPrefixCommands(addSubcommand, watch)
 	}
-	export := addSubcommand(joinNonEmpty("export", name), "Print "+all+" as JSON Lines", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+	addSubcommand(joinNonEmpty("export", name), "Print "+all+" as JSON Lines", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Export(cmd.Context(), c)
 	})
-	if k.Name == "queue" {
-		export.Flags().Bool("job-states", false, "no effect: an export always includes the job states (delayed, taken, failed)")
-	}
 	var recordFlags recordFlags
 	importCmd := addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		fields, err := recordFlags.options(cmd, k)

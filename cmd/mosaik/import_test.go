@@ -61,7 +61,7 @@ func TestImportOfTypedExportAsJSONValues(t *testing.T) {
 		}
 		s.check(nil, load("existing", strings.Split(export.String(), "\n")[1]))
 
-		// This is how v0.14 exports a collection that follows json tags.
+		// This is an export of v0.14, of a collection that follows json tags.
 		s.check(existing.Import(ctx, strings.NewReader(
 			`{"collection":"map","values":"binary/1 ?binary(stream.document)","more":["binary/1 binary(stream.document)"]}
 			{"key":"k","value":{"dep_delay":40}}

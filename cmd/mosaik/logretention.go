@@ -1,8 +1,6 @@
 package main
 
 import (
-	"errors"
-
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
@@ -32,18 +30,16 @@ precedence over the flags and options with which nodes start later.`
 An age such as 720h removes the older items, and "next" removes all items. Offsets continue.`
 }
 
-// logRetentionFlags holds the limits of logs, and the flags that determine how they apply.
+// logRetentionFlags holds the flags for the retention of logs.
 type logRetentionFlags struct {
-	limits          retentionFlags
-	unread, initial bool
+	limits retentionFlags
+	unread bool
 }
 
 // add adds the flags to cmd. logs describes what they apply to.
 func (f *logRetentionFlags) add(cmd *cobra.Command, logs string) {
 	f.limits.add(cmd, logs)
 	cmd.Flags().BoolVar(&f.unread, "keep-unread", false, "make "+logs+" keep unprocessed items, and reject appends when it is full; --keep-unread=false ends that")
-	cmd.Flags().BoolVar(&f.initial, "initial-retention", false, "apply each of --keep-bytes, --keep-for and --keep-unread only if the log has never had that setting")
-	_ = cmd.Flags().MarkHidden("initial-retention") // fails only for an unknown flag
 }
 
 // options returns the options for the flags of cmd that are set.
@@ -54,12 +50,5 @@ func (f *logRetentionFlags) options(cmd *cobra.Command) ([]collections.Option, e
 	} else if cmd.Flags().Changed("keep-unread") {
 		opts = append(opts, collections.DiscardUnread())
 	}
-	switch {
-	case err != nil || !f.initial:
-		return opts, err
-	case len(opts) == 0:
-		return nil, errors.New("--initial-retention requires --keep-bytes, --keep-for or --keep-unread")
-	default:
-		return []collections.Option{collections.InitialRetention(opts...)}, nil
-	}
+	return opts, err
 }

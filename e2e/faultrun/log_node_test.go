@@ -23,7 +23,8 @@ func (s *nodeSpec) startLog(ctx context.Context, net *mosaik.Network, emit func(
 	if err != nil {
 		return nil, err
 	}
-	bounded, err := collections.NewLog[logcheck.Entry](net, "bounded", collections.WithGroup(s.options()...), collections.LeaseTime(leaseTime), logcheck.BoundedRetention())
+	bounded, err := collections.NewLog[logcheck.Entry](net, "bounded",
+		append(logcheck.BoundedRetention(), collections.WithGroup(s.options()...), collections.LeaseTime(leaseTime))...)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,9 @@ var Collections interface {
 	// report collections.ErrWritesLost, which would reach an arbitrary caller.
 	Gateway() any
 
+	// OnlyUnset returns a collections.Option with which SetRetention changes only the settings that the log has never had.
+	OnlyUnset() any
+
 	// NeedsReplica reports whether opts has an option that only a replica applies to the collection: Voter or Quota.
 	NeedsReplica(opts any) bool
 

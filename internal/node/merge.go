@@ -18,7 +18,7 @@ const protocolMerge = "merge/1"
 // actionTimeout limits a merge or a similar action. It is shorter than the client's timeout for the response.
 const actionTimeout = 2*stallTimeout - ioTimeout
 
-// mergeRequest has either History or the operator's choice. v0.14 would ignore the choice, and rejects a request without History.
+// mergeRequest has either History or the operator's choice. v0.15 sends and expects both forms.
 type mergeRequest struct {
 	Proof   string       `json:"proof"`
 	Group   id.ID        `json:"group"`

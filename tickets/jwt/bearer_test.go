@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,5 +37,46 @@ func TestBearerWarnsAboutBadLine(t *testing.T) {
 	}
 	if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "line 2 ") || strings.Contains(got[0], "73Wakr") {
 		t.Errorf("got %q", got)
+	}
+}
+
+// A validator with audiences accepts a token if and only if the token has one of them. A validator without audiences
+// accepts a token if and only if the token has none.
+func TestBearerAudiences(t *testing.T) {
+	t.Parallel()
+	k := newKeyFor(t, "HS256")
+	lists := [][]string{{}} // all lists of up to three names
+	for i := 0; len(lists[i]) < 3; i++ {
+		for _, name := range []string{"a", "b", "c"} {
+			lists = append(lists, append(slices.Clone(lists[i]), name))
+		}
+	}
+	expires := time.Now().Add(time.Hour).Unix()
+	for _, own := range [][]string{nil, {"a"}, {"a", "b"}, {"ab"}} {
+		opts := []Option{Keys(k)}
+		if len(own) > 0 {
+			opts = append(opts, Audience(own...))
+		}
+		v, err := NewBearerValidator(opts...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, list := range lists {
+			isShared := slices.ContainsFunc(list, func(name string) bool { return slices.Contains(own, name) })
+			want := isShared || len(own)+len(list) == 0
+			forms := []claims{{"exp": expires, "aud": list}}
+			switch len(list) {
+			case 0:
+				forms = append(forms, claims{"exp": expires})
+			case 1:
+				forms = append(forms, claims{"exp": expires, "aud": list[0]})
+			}
+			for _, c := range forms {
+				_, _, err := v.Validate(t.Context(), string(sign(t, k, nil, c)))
+				if (err == nil) != want || err != nil && !strings.Contains(err.Error(), "aud is ") {
+					t.Errorf("aud %#v at a validator for %q: got %v, want accepted: %v", c["aud"], own, err, want)
+				}
+			}
+		}
 	}
 }

@@ -109,9 +109,6 @@ func (cl *Client) submitAdmitted(ctx context.Context, x *exchange.Write) error {
 	if !unknown && errors.Is(err, groups.ErrUnsupportedByMember) { // a collection that cannot be converted yet has no slots
 		for i := range x.Commands {
 			x.Commands[i].Identity = nil
-			if x.Commands[i].NeedsConversion() { // a member of the previous release would accept it
-				return err
-			}
 		}
 		return cl.Send(ctx, x, exchange.CallWriteOnce)
 	}

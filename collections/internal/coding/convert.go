@@ -130,7 +130,7 @@ func (t *Types) Converts() bool { return t.converter() != nil }
 // CheckImport returns an error if Go types could misread the values of an export whose type is typ, because the schema converts JSON by
 // another rule.
 func (t *Types) CheckImport(s *replica.Schema, typ string) error {
-	if !s.StandardJSON() || typ == "" || strings.HasSuffix(typ, jsonvalue.Description) { // v0.14 exports the mark as the first type
+	if !s.StandardJSON() || typ == "" || strings.HasSuffix(typ, jsonvalue.Description) { // an export of v0.14 has the mark as its first type
 		return nil
 	}
 	if c := t.converter(); (c == nil && !jsonvalue.DependsOnRule(typ)) || (c != nil && c.goType != "") {

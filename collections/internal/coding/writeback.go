@@ -116,7 +116,7 @@ func (t *Types) EncodeWithAllFields(v any, s *replica.Schema) (_ replica.Text, d
 }
 
 // Seen returns the stored value to compare with v, which has foreign fields, or nil if there is none. It has the fields that the handle's
-// type has removed only if v names one of them, because a write may omit them, and so do the reads of v0.13.
+// type has removed only if v names one of them, because a write may omit them.
 func (t *Types) Seen(v any, typ, data string) any {
 	f := t.foreignFields()
 	if f == nil || typ == "" {

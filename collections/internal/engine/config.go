@@ -25,50 +25,34 @@ type Config struct {
 	Tickets     bool             // see RequireTicket
 	Passive     bool             // see bridge.Collections.Passive
 	Gateway     bool             // see bridge.Collections.Gateway
-	Retention   RetentionOptions // see KeepBytes and InitialRetention
+	Retention   RetentionOptions // see KeepBytes
 	Groups      []groups.Option
 	RawName     string // name before normalization
 }
 
-// LogRetention holds the settings that options have requested.
-type LogRetention struct {
+// RetentionOptions holds the settings that options have requested.
+type RetentionOptions struct {
 	Bytes                       int64
 	Age                         time.Duration
 	Unread                      bool
 	HasBytes, HasAge, HasUnread bool
-}
-
-// RetentionOptions holds the settings outside and inside of InitialRetention.
-type RetentionOptions struct {
-	LogRetention
-	Initial LogRetention
-}
-
-// RetentionOption is one setting of RetentionOptions.
-type RetentionOption struct {
-	replica.Option
-	Initial bool // it is from InitialRetention
+	OnlyUnset                   bool // see bridge.Collections.OnlyUnset
 }
 
 // Options returns the requested settings in the order in which they must be stored. Each setting removes items at once, so the
 // protection of unread items starts before the limits change, and ends afterwards.
-func (o RetentionOptions) Options() (all []RetentionOption) {
-	add := func(s replica.Setting, has bool, value int64, hasInitial bool, initial int64) {
-		if !has {
-			value = initial
-		}
-		if has || hasInitial {
-			all = append(all, RetentionOption{replica.Option{Setting: s, Value: value}, !has})
-		}
+func (o RetentionOptions) Options() (all []replica.Option) {
+	if o.Unread {
+		all = append(all, replica.Option{Setting: replica.SettingKeepUnread, Value: 1})
 	}
-	protects := o.Unread || (!o.HasUnread && o.Initial.Unread)
-	if protects {
-		add(replica.SettingKeepUnread, o.HasUnread, 1, o.Initial.HasUnread, 1)
+	if o.HasBytes {
+		all = append(all, replica.Option{Setting: replica.SettingKeepBytes, Value: o.Bytes})
 	}
-	add(replica.SettingKeepBytes, o.HasBytes, o.Bytes, o.Initial.HasBytes, o.Initial.Bytes)
-	add(replica.SettingKeepFor, o.HasAge, int64(o.Age), o.Initial.HasAge, int64(o.Initial.Age))
-	if !protects {
-		add(replica.SettingKeepUnread, o.HasUnread, 0, o.Initial.HasUnread, 0)
+	if o.HasAge {
+		all = append(all, replica.Option{Setting: replica.SettingKeepFor, Value: int64(o.Age)})
+	}
+	if o.HasUnread && !o.Unread {
+		all = append(all, replica.Option{Setting: replica.SettingKeepUnread})
 	}
 	return all
 }
@@ -77,7 +61,7 @@ func (o RetentionOptions) Options() (all []RetentionOption) {
 func (o RetentionOptions) Command() replica.Command {
 	var ops []replica.Op
 	for _, x := range o.Options() {
-		ops = append(ops, x.Op(!x.Initial))
+		ops = append(ops, x.Op(!o.OnlyUnset))
 	}
 	return replica.NewCommand(0, ops...)
 }

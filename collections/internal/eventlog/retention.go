@@ -24,12 +24,12 @@ func (l *Log) storeRetention(ctx context.Context) error {
 		return nil
 	}
 	for _, o := range l.retention.Options() {
-		err := l.storeInitial(ctx, o.Option)
+		err := l.storeInitial(ctx, o)
 		if err == nil {
-			err = l.replaceMaxBytes(ctx, o.Option)
+			err = l.replaceMaxBytes(ctx, o)
 		}
-		if err == nil && !o.Initial {
-			err = l.role.ApplyOption(ctx, o.Option)
+		if err == nil {
+			err = l.role.ApplyOption(ctx, o)
 		}
 		if err != nil {
 			return fault.AsNotApplied(err)
@@ -83,10 +83,10 @@ func (l *Log) SetRetention(ctx context.Context, r engine.RetentionOptions) error
 	if _, _, err := l.coll.ApplyIdentified(ctx, r.Command()); err != nil {
 		return err
 	}
-	if r.HasBytes || !r.Initial.HasBytes {
+	if !r.OnlyUnset || !r.HasBytes {
 		return nil
 	}
-	if err := l.replaceMaxBytes(ctx, replica.Option{Setting: replica.SettingKeepBytes, Value: r.Initial.Bytes}); err != nil {
+	if err := l.replaceMaxBytes(ctx, replica.Option{Setting: replica.SettingKeepBytes, Value: r.Bytes}); err != nil {
 		return fmt.Errorf("collections: %w: after storing the other settings: %s", groups.ErrOutcomeUnknown, err)
 	}
 	return nil

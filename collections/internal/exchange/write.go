@@ -14,8 +14,6 @@ type Write struct {
 	Commands []replica.Command
 
 	Results []WriteResult
-	// Managed and Deduplicates are the state of the collection afterwards. Only clients of v0.14 read them.
-	Managed, Deduplicates bool
 	// ReadyJobs is the number of jobs that can be claimed after commands that claim jobs, up to claiming.MaxBatch.
 	ReadyJobs int
 
@@ -80,8 +78,7 @@ func (x *Write) response(c *wirefmt.Coder) {
 			c.Text(&r.LastError, maxWireText)
 		}
 	}
-	c.Bool(&x.Managed)
-	c.Bool(&x.Deduplicates)
+	c.Array(make([]byte, 2)) // unused, but v0.15 expects two flags here
 	wirefmt.Int(c, &x.ReadyJobs, claiming.MaxBatch)
 }
 

@@ -18,8 +18,8 @@ import (
 // a job of each worker. A separate goroutine sends the other batches, one at a time.
 
 // maxBatchedCompletion is the size of the largest operation in a batch of completions, in bytes. A full batch fits into one
-// call of any release, together with claims.
-const maxBatchedCompletion = sizelimit.Previous / claiming.MaxBatch / 2
+// ordinary log entry, together with claims.
+const maxBatchedCompletion = sizelimit.Batch / claiming.MaxBatch / 2
 
 // completion is a command that waits for the next batch.
 type completion struct {

@@ -24,8 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -55,19 +54,6 @@ func simulate(t *testing.T, name string, f func(*testing.T, context.Context, *te
 			f(t, t.Context(), net)
 		})
 	})
-}
-
-// addPrevious adds a node that announces the protocol version of v0.14.
-func addPrevious(ctx context.Context, net *testnet.Sim) {
-	net.Add(func(c *node.Config) error {
-		newHost := c.NewHost
-		c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-			cfg.Versions = transport.Versions{Min: 18, Max: 18}
-			return newHost(cfg)
-		}
-		return nil
-	})
-	net.DiscoverAll(ctx)
 }
 
 // script creates the map "m" with JSON values, and stores text under the key "k". It returns a function that reads that key.
@@ -175,13 +161,7 @@ func TestJSONValuesOption(t *testing.T) {
 		t.Errorf("without the option, a field would be shown: %v", err)
 	}
 	simulate(t, "creates JSON values", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
-		addPrevious(ctx, net)
 		m := must(collections.NewMap[string, user](net.Node(0), "m", collections.JSONValues()))
-		if _, err := m.Put(ctx, "k", ann); !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "upgrade all nodes") {
-			t.Errorf("beside v0.14: %v", err)
-		}
-		net.Close(3)
-		time.Sleep(time.Minute)
 		must(m.Put(ctx, "k", ann))
 		var backup bytes.Buffer
 		must(m.Backup(ctx, &backup))
@@ -260,7 +240,7 @@ func described[V any]() error {
 	return types.CheckSchema(s)
 }
 
-func TestCollectionCreatedBesidePreviousRelease(t *testing.T) {
+func TestCollectionWithDescribedJSON(t *testing.T) {
 	type kept struct {
 		Owned `mosaik:"Owned"`
 		Delay int `json:"dep_delay" mosaik:"Delay"`
@@ -268,10 +248,7 @@ func TestCollectionCreatedBesidePreviousRelease(t *testing.T) {
 		Name  string `json:"name"`
 	}
 	simulate(t, "", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
-		addPrevious(ctx, net)
-		stored := script(ctx, net, orderJSON)
-		net.Close(3)
-		time.Sleep(time.Minute)
+		stored := script(clientopt.WithDescribedJSON(ctx), net, orderJSON)
 		for i, opts := range [][]collections.Option{nil, {collections.JSONValues()}} {
 			m, client := must(collections.NewMap[string, order](net.Node(1), "m", opts...)), must(collections.NewMapClient[string, order](net.Node(2), "m", opts...))
 			_, writeErr := m.Put(ctx, "k", someOrder)
@@ -308,7 +285,7 @@ func TestTypesThatWouldMisread(t *testing.T) {
 	}]())
 }
 
-// Two programs can create a collection at the same time, of which only one has discovered a node of v0.14.
+// Two programs can create a collection at the same time, of which only one imports a typed export.
 func TestLateMarkHasNoEffect(t *testing.T) {
 	s := &replica.Schema{Types: []string{jsonvalue.Type, string(replica.StandardJSONOps(replica.RowType{}, 0)[0].Value)}}
 	if s.StandardJSON() || !coding.HasJSONValues(s) || !slices.Equal(s.ValueTypes(), []string{jsonvalue.Type}) {
@@ -316,7 +293,7 @@ func TestLateMarkHasNoEffect(t *testing.T) {
 	}
 }
 
-// The replicas of v0.14 check the declaration with this comparison.
+// The replicas check the declaration with this comparison.
 func TestMarkIsCompatible(t *testing.T) {
 	row := replica.RowType{Value: jsonvalue.Type}
 	markFormat, mark := replica.SplitType(string(replica.StandardJSONOps(row, 0)[0].Value))

@@ -103,5 +103,5 @@ func mayIncludeClaim(cmd *replica.Command) bool {
 	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size()+len(op.Key) <= maxEarlyPushBytes
 }
 
-// maxEarlyPushBytes limits a push that includes a claim, so that both fit into one call of any release.
-const maxEarlyPushBytes = sizelimit.Previous / 2
+// maxEarlyPushBytes limits a push that includes a claim, so that both fit into one ordinary log entry.
+const maxEarlyPushBytes = sizelimit.Batch / 2

@@ -39,8 +39,7 @@ func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Comman
 // convertFor converts the collection before a proposal, unless the proposal is a declaration, which then carries the format
 // itself. It fails if the proposal needs a conversion that is not possible yet.
 //
-// No other proposal may carry that format. A merge can drop it, and a leader of v0.14 skips all commands of a call if it must
-// drop one of them and another has a format that it does not use.
+// No other proposal may carry that format, because a merge can drop it.
 func (c *member) convertFor(ctx context.Context, p *proposal) error {
 	if c.instance.hasFormat(replica.LatestFormat) {
 		return nil

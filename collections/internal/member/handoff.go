@@ -63,7 +63,7 @@ func newHandoffs() *handoffs {
 }
 
 // mayHandOff reports whether two members may propose a command. A slot records every result, and its caller does not learn
-// whether the command was deduplicated. A member of v0.14 rejects a push with a check.
+// whether the command was deduplicated. The receiver applies the same rule, and v0.15 rejects a push with a check.
 func mayHandOff(cmd *replica.Command) bool {
 	o := cmd.Identity
 	return o != nil && o.Mode == replica.BySlot && !o.Tentative && len(cmd.If) == 0 && mayIncludeClaim(cmd) && cmd.Do[0].Size() <= maxHandoffBytes

@@ -3,9 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // Format is the level of a collection's state and commands. It only increases, with a command that has a higher
@@ -33,9 +31,8 @@ const (
 	Format7 Format = 7
 	// Format8 adds the digests of steps and UpdateEntry.
 	Format8 Format = 8
-	// Format9 adds large values; see [Command.HasLargeValue]. Only a command with such a value raises a collection to it, because
-	// that excludes v0.14.
-	Format9 Format = groupformat.LargeValues
+	// Format9 adds large values; see [Command.HasLargeValue]. Only a command with such a value raises a collection to it.
+	Format9 Format = 9
 
 	// LatestFormat is the format to which all collections are converted.
 	LatestFormat = Format8
@@ -113,14 +110,17 @@ func (o *Identity) format() Format {
 	}
 }
 
-// previousMaxResult is the MaxResultSize of v0.14.
-const previousMaxResult = groupformat.MaxSmallCall
+// The sizes in bytes above which an operation and a job's result need Format9. Stored logs depend on them.
+const (
+	maxOpBeforeFormat9     = 1 << 20
+	maxResultBeforeFormat9 = 256 << 10
+)
 
-// HasLargeValue reports whether a command has an operation or a job's result that exceeds the limits of v0.14. The codec gives such
-// a command Format9.
+// HasLargeValue reports whether a command has an operation or a job's result that needs Format9. The codec gives such a command
+// that format.
 func (c *Command) HasLargeValue() bool {
 	for i := range c.Do {
-		if op := &c.Do[i]; op.Size() > sizelimit.Previous || (op.Act == Complete && len(op.Value) > previousMaxResult) {
+		if op := &c.Do[i]; op.Size() > maxOpBeforeFormat9 || (op.Act == Complete && len(op.Value) > maxResultBeforeFormat9) {
 			return true
 		}
 	}
@@ -138,7 +138,7 @@ func (c *Command) sizeFormat() Format {
 // maxMergedSize returns the size in bytes up to which a value preserves unknown fields. Replicas must agree on it.
 func (f Format) maxMergedSize() int {
 	if f < Format9 {
-		return 2 * sizelimit.Previous
+		return 2 * maxOpBeforeFormat9
 	}
 	return maxTextSize
 }

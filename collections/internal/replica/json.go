@@ -12,7 +12,7 @@ import (
 // A replica looks into JSON values only if it deduplicates, because stored commands from before that treat them as opaque.
 
 // standardJSONMark is the first type of a collection whose Go handles convert JSON values as encoding/json does; see decision 19. No
-// value has this type. To v0.14, it is a compatible version of jsonvalue.Type, but not one that its typed handles convert.
+// value has this type. Replicas accept it as a compatible version of jsonvalue.Type.
 const standardJSONMark = jsonvalue.Codec + " ?" + jsonvalue.Description
 
 // StandardJSON reports whether the collection was created with [StandardJSONOps].

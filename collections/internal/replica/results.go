@@ -119,7 +119,7 @@ func (s *resultStore) trim(now int64, p ResultPolicy) {
 // exceed ResultPolicy.MaxBytes on its own, and must not be dropped before anybody can read it.
 func (s *resultStore) isOnlyLargeResult(key string) bool {
 	j, _ := s.get(key)
-	return s.jobs.len() == 1 && len(j.Result) > previousMaxResult
+	return s.jobs.len() == 1 && len(j.Result) > maxResultBeforeFormat9
 }
 
 // addToOverflow copies a job to the overflow if it is newer than the job that expires last.

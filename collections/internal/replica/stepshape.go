@@ -104,7 +104,7 @@ func (o *Identity) SetStepMethod(m StepMethod) {
 	}
 }
 
-// SetStrict makes a member of v0.14 raise the target of a step to Format8. In lower formats, a replica keeps shapes only in memory.
+// SetStrict sets the bit that the stored shapes of Format8 have. In lower formats, a replica keeps shapes only in memory.
 func (o *Identity) SetStrict() { o.Digest |= shapeStrict }
 
 // compareShapes compares the shapes of two writes with one step.

@@ -175,7 +175,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
 	}
-	simulate(t, "with a later field and without a removed one", func(t *testing.T, l *lab) { // as a server of v0.13 returns it
+	simulate(t, "with a later field and without a removed one", func(t *testing.T, l *lab) {
 		type withZone struct{ Name, Hash, Zone string }
 		old := releaseWithPassword(l)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))

@@ -3,7 +3,6 @@ package sizetest
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -14,8 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/testnet"
 )
-
-type queue = collections.PriorityQueue[int, string, string]
 
 func TestLargestMapValues(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, net *testnet.Sim) {
@@ -110,56 +107,6 @@ func TestLargeResultWithLargeNextJob(t *testing.T) {
 	})
 }
 
-// A large result stops the claims of a client of the previous release, and the jobs remain for other workers.
-func TestLargeResultAndClientOfPreviousRelease(t *testing.T) {
-	simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
-		ctx := t.Context()
-		q := replicate(t, net, 1, collections.NewPriorityQueue[int, string, string])[0]
-		must(q.SetPolicy(ctx, collections.JobPolicy{ResultTTL: time.Hour}))(t)
-		must(q.Enqueue(ctx, collections.JobSpec[int, string, string]{Key: "a"}, collections.JobSpec[int, string, string]{Key: "b"}))(t)
-		job := must(q.Take(ctx, time.Minute))(t)
-		check(t, job.SetResult(largest[:300_000]))
-		check(t, job.Done(ctx))
-
-		client := must(collections.NewPriorityQueueClient[int, string, string](addPrevious(t, net), "c"))(t)
-		_, err := client.Take(ctx, time.Minute)
-		wantError(t, err, collections.ErrNotApplied, "upgrade this client")
-		must(q.Take(ctx, time.Minute))(t)
-	})
-}
-
-// A restored collection admits the previous release only if its backup has no large value.
-func TestRestoreAndReplicaOfPreviousRelease(t *testing.T) {
-	for name, value := range map[string]string{"small": "x", "large": largest} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
-				ctx := t.Context()
-				m := replicate(t, net, 1, collections.NewMap[string, string])[0]
-				must(m.Put(ctx, "a", value))(t)
-				var backup bytes.Buffer
-				must(m.Backup(ctx, &backup))(t)
-				source := groups.BackupFrom(func(context.Context) (io.ReadCloser, error) {
-					return io.NopCloser(bytes.NewReader(backup.Bytes())), nil
-				})
-				var restored *collections.Map[string, string]
-				for _, i := range []int{1, 2} {
-					restored = must(collections.NewMap[string, string](net.Node(i), "copy", collections.ExpectMembers(2),
-						collections.WithGroup(groups.StartFrom(source))))(t)
-				}
-				must(restored.Put(ctx, "b", "small"))(t)
-				got, _ := restored.Get("a")
-				wantText(t, got, value)
-
-				late := must(collections.NewMap[string, string](addPrevious(t, net), "copy", collections.ExpectMembers(2)))(t)
-				time.Sleep(time.Minute)
-				if joined := late.Status().Online; joined != (name == "small") {
-					t.Errorf("a replica of the previous release has joined: %v", joined)
-				}
-			})
-		})
-	}
-}
-
 // A write keeps a large field that its type lacks, even if the write itself is small.
 func TestLargeUnknownFieldIsKept(t *testing.T) {
 	type before struct{ Name string }
@@ -173,71 +120,6 @@ func TestLargeUnknownFieldIsKept(t *testing.T) {
 		check(t, m.Strong(ctx))
 		got, _ := m.Get("k")
 		wantText(t, got.Name+got.Photo, "b"+largest)
-	})
-}
-
-func TestReplicaOfPreviousRelease(t *testing.T) {
-	simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
-		ctx := t.Context()
-		addPrevious(t, net)
-		var q *queue
-		for _, i := range []int{3, 1, 0} {
-			q = must(collections.NewPriorityQueue[int, string, string](net.Node(i), "c", collections.ExpectMembers(3),
-				collections.WithGroup(groups.WithConsensus(groups.Consensus{RemoveAfter: 3 * time.Minute}))))(t)
-		}
-		must(q.SetPolicy(ctx, collections.JobPolicy{ResultTTL: time.Hour}))(t)
-		net.WaitFor("all members vote", func() bool { return q.Status().Group.Voters == 3 })
-		client := must(collections.NewPriorityQueueClient[int, string, string](net.Node(2), "c"))(t)
-		large := collections.JobSpec[int, string, string]{Key: "large", Value: largest}
-		_, err := client.Enqueue(ctx, large)
-		wantError(t, err, groups.ErrTooLarge, "runs v0.14; upgrade all members")
-
-		must(q.Enqueue(ctx, collections.JobSpec[int, string, string]{Key: "job"}))(t)
-		job := must(q.Take(ctx, time.Minute))(t)
-		check(t, job.SetResult(largest[:300_000]))
-		wantError(t, job.Done(ctx), collections.ErrJobFailed, "runs v0.14")
-
-		must(q.Enqueue(ctx, collections.JobSpec[int, string, string]{Key: "kept"}))(t)
-		job = must(q.Take(ctx, time.Hour))(t)
-		check(t, job.SetResult(largest[:300_000]))
-		net.PowerOff(3)
-		time.Sleep(20 * time.Second)
-		_, err = q.Enqueue(ctx, large)
-		wantError(t, err, groups.ErrOffline, "is disconnected and may run v0.14")
-		if err := job.Done(ctx); err == nil || errors.Is(err, groups.ErrTooLarge) {
-			t.Fatalf("Done returned %v, want a transient error", err)
-		}
-		time.Sleep(5 * time.Minute) // the group removes the member
-		check(t, job.Done(ctx))
-		must(q.Enqueue(ctx, large))(t)
-
-		late := must(collections.NewPriorityQueue[int, string, string](addPrevious(t, net), "c", collections.ExpectMembers(3)))(t)
-		time.Sleep(time.Minute)
-		if late.Status().Online {
-			t.Error("a replica of the previous release has joined")
-		}
-	})
-}
-
-func TestClientOfPreviousRelease(t *testing.T) {
-	simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
-		ctx := t.Context()
-		list := replicate(t, net, 1, collections.NewVec[string])[0]
-		client := must(collections.NewVecClient[string](addPrevious(t, net), "c"))(t)
-		_, err := client.PushBack(ctx, largest)
-		wantError(t, err, groups.ErrTooLarge, "upgrade this client")
-		must(list.PushBack(ctx, largest))(t)
-		must(client.PushBack(ctx, "small"))(t)
-
-		got, _, err := client.Get(ctx, 1)
-		wantText(t, must(got, err)(t), "small")
-		_, _, err = client.Get(ctx, 0)
-		wantError(t, err, collections.ErrNotApplied, "upgrade this client")
-		_, err = client.PopFront(ctx)
-		wantError(t, err, collections.ErrNotApplied, "upgrade this client")
-		if list.Len() != 2 {
-			t.Errorf("the list has %d elements", list.Len())
-		}
 	})
 }
 
@@ -282,10 +164,6 @@ func TestGetMany(t *testing.T) {
 		wantError(t, err, groups.ErrTooLarge, "read fewer keys")
 		_, err = remote.GetMany(ctx, make([]string, 10_001)...)
 		wantError(t, err, groups.ErrTooLarge, "10000 keys")
-
-		must(collections.NewMap[string, string](addPrevious(t, net), "old", collections.ExpectMembers(1)))(t)
-		_, err = must(collections.NewMapClient[string, string](net.Node(1), "old"))(t).GetMany(ctx, "a")
-		wantError(t, err, groups.ErrUnsupportedByMember, "upgrade all members")
 	})
 }
 

@@ -2,9 +2,7 @@ package sizetest
 
 import (
 	"bytes"
-	"context"
 	"testing"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
@@ -64,51 +62,4 @@ func TestBackupOfLargestCommand(t *testing.T) {
 	var backup bytes.Buffer
 	must(groups.BackupStore(t.Context(), store, g.ID(), &backup))(t)
 	must(groups.CheckBackup(&backup))(t)
-}
-
-func TestMemberOfPreviousRelease(t *testing.T) {
-	simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
-		g := join(t, net.Node(0), 3)
-		join(t, net.Node(1), 3)
-		previous := join(t, addPrevious(t, net), 3)
-		must(previous.Execute(t.Context(), "a"))(t)
-		must(g.Execute(t.Context(), largest[:1_000_000]))(t)
-		_, err := g.Execute(t.Context(), largest)
-		wantError(t, err, groups.ErrTooLarge, "runs v0.14; upgrade all members")
-
-		check(t, previous.Close())
-		net.WaitUntil("the group accepts the command", func() error {
-			_, err := g.Execute(t.Context(), largest)
-			return err
-		})
-	})
-}
-
-// A leader of the previous release would drop a large call that was sent to its predecessor. Later calls do not wait behind it.
-func TestLargeCallMeetsLeaderOfPreviousRelease(t *testing.T) {
-	simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
-		keep := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Hour})
-		leader, g := join(t, net.Node(0), 3, keep), join(t, net.Node(1), 3, keep, groups.WithPreference(groups.Reluctant))
-		previous := join(t, addPrevious(t, net), 3, keep)
-		must(previous.Execute(t.Context(), "a"))(t)
-		net.WaitFor("all members vote", func() bool { return g.Status().Voters == 3 })
-		net.Isolate(2)
-		time.Sleep(time.Minute)
-		check(t, leader.When().IsLeader(t.Context()))
-
-		net.SetLink(0, 1, testnet.Link{Bandwidth: 100_000})
-		go func() {
-			time.Sleep(2 * time.Second)
-			net.Heal()
-			time.Sleep(25 * time.Second) // the call needs 42 s to reach the leader
-			net.Kill(0)
-		}()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		_, err := g.Execute(ctx, largest)
-		wantError(t, err, groups.ErrOutcomeUnknown, "")
-		if got := must(g.Execute(ctx, "b"))(t).Value; got != 2 {
-			t.Errorf("the group has applied %d bytes, want 2", got)
-		}
-	})
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -34,20 +33,6 @@ func simulate(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
 		net.DiscoverAll(t.Context())
 		test(t, net)
 	})
-}
-
-// addPrevious adds a node that announces the protocol version of v0.14.
-func addPrevious(t *testing.T, net *testnet.Sim) *mosaik.Network {
-	added := net.Add(func(c *node.Config) error {
-		newHost := c.NewHost
-		c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-			cfg.Versions = transport.Versions{Min: 18, Max: 18}
-			return newHost(cfg)
-		}
-		return nil
-	})
-	net.DiscoverAll(t.Context())
-	return added
 }
 
 // replicate opens a collection on the first n nodes.

@@ -28,7 +28,7 @@ func (f echoFrame) append(dst []byte) []byte {
 	if f.response {
 		response = 1
 	}
-	return binary.AppendUvarint(append(levelFrame{}.append(dst), response), uint64(f.sentAt))
+	return binary.AppendUvarint(append(pingFrame{}.append(dst), 0, response), uint64(f.sentAt))
 }
 
 // onPing handles the body of a ping. It does nothing if the ping is not an echo. It ignores trailing bytes, which later versions
@@ -37,10 +37,10 @@ func (x *mux) onPing(body []byte) error {
 	if len(body) == 0 {
 		return nil
 	}
-	var level, response uint32
+	var unused, response uint32
 	var sentAt uint64
 	c := wirefmt.From(body)
-	wirefmt.Uint(&c, &level)
+	wirefmt.Uint(&c, &unused)
 	if c.Err() != nil {
 		return c.Err()
 	}

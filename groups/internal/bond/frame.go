@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
@@ -28,7 +27,7 @@ const (
 // frameKind is the first byte of a frame.
 //
 //	preface  version:uvarint
-//	ping     [level:uvarint [response:uvarint time:uvarint]]
+//	ping     [unused:uvarint [response:uvarint time:uvarint]]
 //	hello    group:32 channel:uvarint nonce:32
 //	proof    channel:uvarint nonce:32 mac:32 fingerprint:32 codec:string type:string [mac:32]
 //	close    group:32 code:uvarint reason:string
@@ -39,7 +38,7 @@ const (
 // A string is a uvarint length followed by that many bytes.
 //
 //   - preface is the first frame of each side.
-//   - ping is sent on an idle link. The first ping follows the preface and carries the sender's [wire.Level].
+//   - ping is sent on an idle link.
 //     A ping with a time is an echo request, or the response that returns this time; see [Bond.Echo].
 //   - hello starts a handshake and names the channel on which the sender receives. All other frames carry the
 //     receiver's channel.
@@ -89,13 +88,6 @@ func (prefaceFrame) append(dst []byte) []byte {
 type pingFrame struct{}
 
 func (pingFrame) append(dst []byte) []byte { return append(dst, byte(kindPing)) }
-
-// levelFrame is a ping that carries the sender's [wire.Level].
-type levelFrame struct{}
-
-func (levelFrame) append(dst []byte) []byte {
-	return binary.AppendUvarint(pingFrame{}.append(dst), wire.Level)
-}
 
 // Fields implements [wirefmt.Message].
 func (f *helloFrame) Fields(c *wirefmt.Coder) {

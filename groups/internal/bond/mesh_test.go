@@ -8,8 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
@@ -69,6 +71,24 @@ func TestMessages(t *testing.T) {
 		}
 		if got := b1.messages(); got[0] != "b0" || got[999] != "b999" {
 			t.Errorf("group b got %s … %s", got[0], got[999])
+		}
+	})
+}
+
+// Protocol version 19 rejects a hello with the field Flags, so only later versions get it.
+func TestHelloFlags(t *testing.T) {
+	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+		group := id.Of("a")
+		current, previous := w.node(), w.nodeWith(transport.Versions{Min: 18, Max: 19})
+		sender, atCurrent, atPrevious := w.node().join(group, nil), current.join(group, nil), previous.join(group, nil)
+		w.within(time.Second, "bonds are up", bonded(sender, atCurrent, atPrevious))
+		hello := &wire.Hello{Condition: wire.ConditionPresent | wire.HasFlags, Flags: 1<<63 | 1}
+		sender.bond(previous).Send(hello)
+		sender.bond(current).Send(hello)
+		w.within(time.Second, "both hellos have arrived", func() bool { return len(atCurrent.messages())+len(atPrevious.messages()) == 2 })
+		got := slices.Concat(atCurrent.messages(), atPrevious.messages())
+		if want := []string{"hello with flags 0x8000000000000001", "hello with condition 1"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 }

@@ -12,6 +12,9 @@ func textMessage(text string) wire.Message {
 }
 
 func textOf(m wire.Message) string {
+	if h, ok := m.(*wire.Hello); ok && h.Condition&wire.HasFlags != 0 {
+		return fmt.Sprintf("hello with flags %#x", h.Flags)
+	}
 	if h, ok := m.(*wire.Hello); ok {
 		return fmt.Sprintf("hello with condition %d", h.Condition)
 	}

@@ -54,7 +54,6 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	}
 	x.channels.Store(new([]atomic.Pointer[Bond]))
 	x.Control(prefaceFrame{}.append)
-	x.Control(levelFrame{}.append) // before all proofs, so that the peer knows the level when a bond comes up
 	now := time.Now()
 	for _, l := range m.groups {
 		if _, listed := l.listed.find(x.Peer); listed && m.attemptDueLocked(l, x.Peer, now) {

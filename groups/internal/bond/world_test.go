@@ -58,7 +58,9 @@ type testNode struct {
 }
 
 // node starts a node. Each node has a larger ID than the nodes started before it.
-func (w *world) node() *testNode {
+func (w *world) node() *testNode { return w.nodeWith(transport.SupportedVersions) }
+
+func (w *world) nodeWith(versions transport.Versions) *testNode {
 	w.Helper()
 	for seed := 0; ; seed++ {
 		digest := id.Of(fmt.Sprintf("%s %d %d", w.Name(), len(w.nodes), seed))
@@ -66,7 +68,7 @@ func (w *world) node() *testNode {
 		if n := len(w.nodes); n > 0 && id.PeerIDOf(key).Compare(w.nodes[n-1].host.ID()) < 0 {
 			continue
 		}
-		h, err := w.NewHost(transport.Config{Network: testNetwork, Key: key})
+		h, err := w.NewHost(transport.Config{Network: testNetwork, Key: key, Versions: versions})
 		if err != nil {
 			w.Fatal(err)
 		}

@@ -32,7 +32,7 @@ type Failure uint8
 const (
 	// With the following failures, the call was not applied and never will be.
 	FailedOffline    Failure = iota + 1 // no leader within Patience
-	FailedTooLarge                      // exceeds the limit of this member or of its leader
+	FailedTooLarge                      // exceeds the size limit of a call
 	FailedOverloaded                    // the session window is full
 	FailedCanceled                      // Cancel came before it was sent
 	FailedClosed                        // the group closed before it was sent

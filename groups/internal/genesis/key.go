@@ -51,7 +51,6 @@ type Side struct {
 	Branch   Branch        // its forks since the histories diverged
 	Standing wire.Standing // what it has done since the other side's forks
 	// Protected is set if the history is on disk, expects several members, has writes, and has no common ancestor with the other side.
-	// It is false on both sides if either leader runs v0.13.
 	Protected bool
 
 	Chosen bool // an operator has ordered a merge that keeps this history

@@ -68,7 +68,6 @@ func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()(
 func (e *fakeEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
 func (e *fakeEngine) LearnTime(clock.Time)                    { defer e.enter()() }
 func (e *fakeEngine) Wake(time.Duration, *core.Quiescence)    { defer e.enter()() }
-func (e *fakeEngine) SetPreviousLimit(id.PeerID)              { defer e.enter()() }
 func (e *fakeEngine) PeerUp(time.Duration, id.PeerID, string) { defer e.enter()() }
 func (e *fakeEngine) PeerDown(time.Duration, id.PeerID, bool) { defer e.enter()() }
 func (e *fakeEngine) ProcessExited(_ time.Duration, nonce uint64) {

@@ -194,6 +194,9 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 		wirefmt.Uint(c, &m.Progress.Member)
 		wirefmt.Uint(c, &m.Progress.Seen)
 	}
+	if m.Condition&HasFlags != 0 {
+		wirefmt.Uint(c, &m.Flags)
+	}
 }
 
 // Fields implements [wirefmt.Message].

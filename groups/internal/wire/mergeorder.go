@@ -4,8 +4,7 @@ import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 const kindMergeOrder byte = 62
 
-// MergeOrder notifies the members of two conflicting histories that an operator wants to merge one into the other. It is valid only
-// between peers whose conditions include [KeepsApart], because v0.14 sends the two histories in any order.
+// MergeOrder notifies the members of two conflicting histories that an operator wants to merge one into the other.
 type MergeOrder struct{ Keep, Drop HistoryID }
 
 func (*MergeOrder) kind() byte { return kindMergeOrder }

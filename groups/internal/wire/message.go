@@ -145,6 +145,21 @@ type Hello struct {
 	Uptime Uptime // sent only with the condition HasUptime
 
 	Progress Progress // sent only with the condition HasProgress
+
+	Flags Flags // sent only with the condition HasFlags
+}
+
+// versionFlags is the first protocol version that can decode Hello.Flags.
+const versionFlags = 20
+
+// ForVersion returns the hello in the form that a peer can decode, given the peer's latest protocol version.
+func (m *Hello) ForVersion(version uint8) *Hello {
+	if version >= versionFlags {
+		return m
+	}
+	without := *m
+	without.Condition &^= HasFlags
+	return &without
 }
 
 // Progress holds the raft indices by which two members of a history recognize an old copy of a store.

@@ -8,7 +8,7 @@ const (
 )
 
 // Stored announces that the leader's log is durable up to an index, and that the recipient and the leader are a quorum for those
-// entries. If the leader sends an append at the same time, it uses Raft.Stored instead. The recipient must have set CommitsEarly.
+// entries. If the leader sends an append at the same time, it uses Raft.Stored instead.
 type Stored struct {
 	HistoryID HistoryID
 	Member    uint64 // the voter; its node may have joined again as another member

@@ -21,8 +21,8 @@ import (
 // The list may end with [LargeValues], which is not a type.
 type Types string
 
-// LargeValues marks a history whose state may have values that v0.14 cannot store. That release takes the mark for a current type
-// that it cannot decode, so it neither joins the history nor merges into it, and stops if it is a member.
+// LargeValues is a mark that a member of v0.15 requests before it submits a value above 1 MiB to a collection. It has no other
+// effect, but logs and snapshots have stored it.
 const LargeValues = "values_above_1MiB"
 
 // Limits of a list of types.

@@ -39,5 +39,5 @@ func (s *Uptime) Fields(c *wirefmt.Coder) {
 	})
 	c.Bool(&s.Standing.Ahead)
 	c.Bool(&s.Standing.KeptQuorum)
-	c.Bool(new(bool)) // v0.14 reads and writes a third flag
+	c.Bool(new(bool)) // unused, but v0.15 expects it
 }

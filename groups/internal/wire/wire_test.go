@@ -102,6 +102,9 @@ func drawMessage(t *rapid.T) Message {
 		if m.Condition&HasZone != 0 {
 			m.Zone = rapid.StringN(0, -1, maxZoneLen).Draw(t, "zone")
 		}
+		if m.Condition&HasFlags != 0 {
+			m.Flags = Flags(n("flags"))
+		}
 		return m
 	case 18:
 		return &CompareRequest{HistoryID: g, Round: n("round")}

@@ -73,7 +73,7 @@ func (m *logMix) boot(index int, disk *vfs.MemFS) *logHost {
 		return log
 	}
 	h.Workload = logcheck.Workload{
-		Log: openLog("events"), Bounded: openLog("bounded", logcheck.BoundedRetention()),
+		Log: openLog("events"), Bounded: openLog("bounded", logcheck.BoundedRetention()...),
 		Interval: time.Second, Padding: 16 << 10, Clock: func() time.Duration { return time.Since(m.start) },
 		Record: func(e logcheck.Event) {
 			m.mu.Lock()

@@ -27,13 +27,6 @@ type Machine interface {
 	Formats() Formats
 }
 
-const (
-	// LargeValues is the format of the commands whose values v0.14 cannot store. A group excludes that release before it accepts one.
-	LargeValues = 9
-	// MaxSmallCall is the size in bytes up to which the commands of a call cannot have that format.
-	MaxSmallCall = 256 << 10
-)
-
 // Formats tells a group which format guard its log needs. Format zero needs none. The methods must not block, and must
 // be safe for concurrent use.
 type Formats interface {

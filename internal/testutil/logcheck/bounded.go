@@ -32,9 +32,9 @@ const (
 	stallTime     = 4 * time.Second
 )
 
-// BoundedRetention returns the option with which [Workload.Bounded] must be opened.
-func BoundedRetention() collections.Option {
-	return collections.InitialRetention(collections.KeepBytes(16*boundedPadding), collections.KeepFor(2*time.Second), collections.KeepUnread())
+// BoundedRetention returns the options with which [Workload.Bounded] must be opened.
+func BoundedRetention() []collections.Option {
+	return []collections.Option{collections.KeepBytes(16 * boundedPadding), collections.KeepFor(2 * time.Second), collections.KeepUnread()}
 }
 
 // produceBounded appends to the bounded log and trims it until ctx is done.

@@ -61,7 +61,7 @@ type Event struct {
 type Workload struct {
 	// Log must not trim items during the run.
 	Log *Log
-	// Bounded is a second log, which has the option [BoundedRetention].
+	// Bounded is a second log, which has the options [BoundedRetention].
 	Bounded *Log
 	// Interval is the average delay between two appends, and Padding is the size of an entry in bytes.
 	Interval time.Duration

@@ -102,8 +102,8 @@ func TestAppendLinesToFullLog(t *testing.T) {
 	})
 }
 
-// Several lines never share an append above 1 MiB, which would exclude v0.14. A single line may be larger.
-func TestAppendLinesInSmallBatches(t *testing.T) {
+// A batch whose items exceed the limit of an append is split.
+func TestAppendLinesSplitsBatches(t *testing.T) {
 	t.Parallel()
 	type padded struct {
 		Text    string
@@ -111,9 +111,9 @@ func TestAppendLinesInSmallBatches(t *testing.T) {
 	}
 	line := func(size int) string { return `{"Text":"` + strings.Repeat("x", size) + "\"}\n" }
 	for name, in := range map[string]string{
-		"items that are larger than their JSON": strings.Repeat("{}\n", 300),
-		"short lines after a long one":          line(900_000) + line(100_000) + strings.Repeat("{}\n", 20),
-		"short line after a large item":         line(2<<20) + "{}\n",
+		"items that are larger than their JSON": strings.Repeat("{}\n", 1200),
+		"short lines after a long one":          line(4_000_000) + line(100_000) + strings.Repeat("{}\n", 30),
+		"short line after a large item":         line(collections.MaxAppendBytes-5000) + "{}\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
