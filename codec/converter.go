@@ -148,7 +148,7 @@ type conversion struct {
 
 // newConversion returns a conversion that reads value and appends to dst.
 func (c *Converter) newConversion(dst, value []byte) conversion {
-	return conversion{Converter: c, reader: reader{buf: value}, out: dst, maxLen: len(dst) + maxZeroBytes + maxInflation*len(value)}
+	return conversion{Converter: c, buf: value, out: dst, maxLen: len(dst) + maxZeroBytes + maxInflation*len(value)}
 }
 
 // value converts the next value. s must have been built by a resolver.

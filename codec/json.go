@@ -135,7 +135,7 @@ func (e valueError) Unwrap() []error { return []error{ErrValue, e.cause} }
 
 // Decode implements [Codec].
 func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
-	w := toJSON{reader: reader{buf: src}, maxLen: maxInflation*(len(src)+1) + 2*len(c.description), bare: c.bare}
+	w := toJSON{buf: src, maxLen: maxInflation*(len(src)+1) + 2*len(c.description), bare: c.bare}
 	var err error
 	switch {
 	case c.root == nil:

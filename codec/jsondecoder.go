@@ -64,7 +64,7 @@ func newJSONType(t reflect.Type, root *shape) *jsonType {
 
 func (jt *jsonType) decode(src []byte, dst reflect.Value) error {
 	text, err := jsonvalue.Canonical(nil, src) // It limits the depth, and an integer field accepts 1, but not 1.0.
-	r := jsonReader{fromJSON: fromJSON{lenient: true, bare: true}, structs: jt.structs}
+	r := jsonReader{lenient: true, bare: true, structs: jt.structs}
 	switch {
 	case err != nil:
 	case jt.isExternal && string(text) == "null":

@@ -88,7 +88,7 @@ func TestMergePreservesUnknownFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := func(text string) (out []lineV2) {
-		for _, x := range strings.Fields(text) {
+		for x := range strings.FieldsSeq(text) {
 			sku, note, _ := strings.Cut(x, "/")
 			out = append(out, lineV2{sku, note})
 		}

@@ -101,7 +101,7 @@ func TestMergeMessagesInGoTypes(t *testing.T) {
 
 func TestMergeRepeatedMessages(t *testing.T) {
 	legs := func(text string) (out []*newBid) { // "a1" has the known field a and the unknown field 1
-		for _, leg := range strings.Fields(text) {
+		for leg := range strings.FieldsSeq(text) {
 			out = append(out, &newBid{Amount: int64(leg[0]), Refund: int64((leg + "0")[1] - '0')})
 		}
 		return out

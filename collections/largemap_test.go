@@ -1,6 +1,7 @@
 package collections_test
 
 import (
+	"maps"
 	"runtime"
 	"testing"
 	"time"
@@ -34,10 +35,7 @@ func TestMillionEntries(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := heap()
-	plain := make(map[int]int)
-	for k, v := range identityPairs(n) {
-		plain[k] = v
-	}
+	plain := maps.Collect(identityPairs(n))
 	perPlain := float64(heap()-before) / n
 	runtime.KeepAlive(plain)
 	plain = nil

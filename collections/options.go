@@ -46,7 +46,7 @@ type options struct {
 }
 
 func parseOptions(name string, opts []Option) (options, error) {
-	o := options{Config: engine.Config{Name: input.Text(name), RawName: name, Lease: defaultLeaseTime}}
+	o := options{Name: input.Text(name), RawName: name, Lease: defaultLeaseTime}
 	o.Key = groups.OpenKey("collection " + o.Name).FormerlyUnnormalized(groups.OpenKey("collection " + name))
 	if o.Name == "" {
 		return o, errors.New("collections: the name is empty")

@@ -49,7 +49,7 @@ func TestOptionScopes(t *testing.T) {
 		t.Fatalf("the table has the options %v, and the package has %v", got, want)
 	}
 	for name, c := range cases {
-		o := options{Config: engine.Config{RawName: "c"}}
+		o := options{RawName: "c"}
 		if err := c.option(&o); err != nil {
 			t.Fatal(err)
 		}

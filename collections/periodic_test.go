@@ -100,7 +100,7 @@ func TestCron(t *testing.T) {
 		checkNoError(t, err)
 		tick, _ := time.Parse(time.RFC3339, c.from)
 		var got []string
-		for range strings.Split(c.want, ", ") {
+		for range strings.SplitSeq(c.want, ", ") {
 			tick = schedule.Next(tick)
 			got = append(got, tick.UTC().Format("01-02 15:04"))
 		}

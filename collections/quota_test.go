@@ -46,7 +46,7 @@ func TestQuota(t *testing.T) {
 		}
 		first := open(0, collections.Quota(1000))
 		var writers sync.WaitGroup
-		for _, key := range strings.Split("abcdefghij", "") {
+		for key := range strings.SplitSeq("abcdefghij", "") {
 			writers.Go(func() { first.Put(ctx, key, value) })
 		}
 		writers.Wait()

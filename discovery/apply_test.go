@@ -9,7 +9,7 @@ import (
 
 func TestApplyUpdate(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		nodes := w.nodes(2, nodeOptions{Config: Config{MaxPeers: 4}})
+		nodes := w.nodes(2, nodeOptions{MaxPeers: 4})
 		a, b := nodes[0], nodes[1]
 		events := b.recordEvents(t)
 		s := w.offlineEntry(t, 1)

@@ -132,7 +132,7 @@ func TestPeerInfo(t *testing.T) {
 func TestRTTIsMeasured(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
-		far := w.start(nodeOptions{Config: Config{RTTProbes: -1}, bootstrap: nodes[:1]})
+		far := w.start(nodeOptions{RTTProbes: -1, bootstrap: nodes[:1]})
 		waitConverged(t, time.Second, append(nodes, far)...)
 		eventually(t, 2*time.Minute, "all peers are measured", func() bool {
 			for p := range nodes[1].Catalog().Peers() {
@@ -150,7 +150,7 @@ func TestRTTIsMeasured(t *testing.T) {
 // defects: 62
 func TestMaxRTT(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		a := w.start(nodeOptions{Config: Config{MaxRTT: 100 * time.Millisecond}})
+		a := w.start(nodeOptions{MaxRTT: 100 * time.Millisecond})
 		s, other := w.offlineEntry(t, 1, "x"), w.offlineEntry(t, 2, "x")
 		a.feed(s)
 		a.feed(other)

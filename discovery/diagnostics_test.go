@@ -12,7 +12,7 @@ func TestExitedLocally(t *testing.T) {
 	t.Parallel()
 	w := newSimNetwork(t)
 	dir := registryDir(t)
-	a := w.start(nodeOptions{registry: true, Config: Config{RegistryDir: dir}})
+	a := w.start(nodeOptions{registry: true, RegistryDir: dir})
 	other := PeerID{1}
 	here := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip6/::1/udp/1/quic-v1"}}
 	far := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1"}}

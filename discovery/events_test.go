@@ -9,7 +9,7 @@ import (
 
 func TestEvents(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		a := w.start(nodeOptions{Config: Config{EventBacklog: 5}})
+		a := w.start(nodeOptions{EventBacklog: 5})
 		a.feed(w.offlineEntry(t, 0)) // before there is a subscriber
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()

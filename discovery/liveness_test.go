@@ -10,10 +10,10 @@ import (
 // discovery: depart/stale_peers_are_purged
 func TestStalePeersArePurged(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		quick := w.start(nodeOptions{Config: Config{PurgeAfter: 4 * time.Second, AnnounceInterval: 2 * time.Second, AnnounceJitter: -1}})
+		quick := w.start(nodeOptions{PurgeAfter: 4 * time.Second, AnnounceInterval: 2 * time.Second, AnnounceJitter: -1})
 		events := quick.recordEvents(t)
 		slow := w.start(nodeOptions{
-			Config:    Config{PurgeAfter: 180 * time.Second, AnnounceInterval: 10 * time.Second, AnnounceJitter: -1},
+			PurgeAfter: 180 * time.Second, AnnounceInterval: 10 * time.Second, AnnounceJitter: -1,
 			bootstrap: []*testNode{quick},
 		})
 		startedAt := time.Now()

@@ -60,7 +60,7 @@ func TestProbesSpareRelays(t *testing.T) {
 			runSim(t, func(t *testing.T, w *simNetwork) {
 				var hosts []*probingHost
 				nodes := w.nodes(c.peers+1, nodeOptions{
-					Config: Config{MaxRTT: c.maxRTT, RTTProbeInterval: time.Hour, SwapInterval: time.Hour},
+					MaxRTT: c.maxRTT, RTTProbeInterval: time.Hour, SwapInterval: time.Hour,
 					wrap: func(h transport.Host) transport.Host {
 						hosts = append(hosts, &probingHost{Host: h})
 						return hosts[len(hosts)-1]

@@ -108,7 +108,7 @@ func TestExitedPeersAreNotRemembered(t *testing.T) {
 // A node's file lists its groups as soon as it has joined them, so the reader needs no connection to the node.
 func TestLocalMembers(t *testing.T) {
 	t.Parallel()
-	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	o := nodeOptions{registry: true, RegistryDir: registryDir(t)}
 	w, apart := newSimNetwork(t), newSimNetwork(t)
 	apart.keys = 100
 	reader, other, group := w.start(o), apart.start(o), id.Of("group")
@@ -131,7 +131,7 @@ func TestLocalMembers(t *testing.T) {
 func TestLocalMembersWithAnotherSecret(t *testing.T) {
 	t.Parallel()
 	w, group := newSimNetwork(t), id.Of("group")
-	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	o := nodeOptions{registry: true, RegistryDir: registryDir(t)}
 	reader := w.start(o)
 	o.secret = "staging"
 	w.start(o).AddGroup(group, "")
@@ -159,7 +159,7 @@ func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 func TestLocalMembersWithOutdatedFile(t *testing.T) {
 	t.Parallel()
 	w, dir, group := newSimNetwork(t), registryDir(t), id.Of("group")
-	server := w.start(nodeOptions{registry: true, Config: Config{RegistryDir: dir}})
+	server := w.start(nodeOptions{registry: true, RegistryDir: dir})
 	member := w.node(server)
 	reg := openRegistryAs(t, dir, member.self)
 	reg.SetGroups(slices.Values([]id.ID{}))
@@ -202,7 +202,7 @@ func TestLocalMembersWithUnreadableDirectory(t *testing.T) {
 // LocalMembers does not wait for a slow directory, and returns no list that is older than the caller requires.
 func TestLocalMembersDuringSlowRead(t *testing.T) {
 	t.Parallel()
-	n, group := newSimNetwork(t).start(nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}), id.Of("group")
+	n, group := newSimNetwork(t).start(nodeOptions{registry: true, RegistryDir: registryDir(t)}), id.Of("group")
 	n.registry.refreshRunning()
 	n.registry.running.readMu.Lock()
 	since := time.Now()

@@ -25,7 +25,7 @@ func registryDir(t *testing.T) string {
 func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 	t.Parallel()
 	w := newSimNetwork(t)
-	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	o := nodeOptions{registry: true, RegistryDir: registryDir(t)}
 	a, b, c := w.start(o), w.start(o), w.start(o)
 	waitConverged(t, time.Minute, a, b, c)
 	s := b.Status()
@@ -80,7 +80,7 @@ func TestUnusableRegistryIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := w.node()
-	b := w.start(nodeOptions{registry: true, bootstrap: []*testNode{a}, Config: Config{RegistryDir: dir}})
+	b := w.start(nodeOptions{registry: true, bootstrap: []*testNode{a}, RegistryDir: dir})
 	waitConverged(t, time.Minute, a, b)
 	s := b.Status()
 	if s.Registry.Err == nil || !containsAll(s.String(), "same-host registry not used", "open to other users") {

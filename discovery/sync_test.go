@@ -22,7 +22,7 @@ import (
 // Frames to a slow neighbor are dropped, and a later sync delivers their content.
 func TestSlowNeighborCatchesUp(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		nodes := w.nodes(2, nodeOptions{Config: Config{SyncInterval: time.Hour}})
+		nodes := w.nodes(2, nodeOptions{SyncInterval: time.Hour})
 		a, b := nodes[0], nodes[1]
 		w.fabric.SetLink(a.self, b.self, simnet.Link{Delay: time.Millisecond, Bandwidth: 200_000})
 		for n := range 80 { // 80 entries of about 50 KB overflow the 1 MiB queue

@@ -48,7 +48,7 @@ func TestUnlistedNodeLeavesNoTrace(t *testing.T) {
 func TestUnlistedNodeIsNotInTheRegistry(t *testing.T) {
 	t.Parallel()
 	w := newSimNetwork(t)
-	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	o := nodeOptions{registry: true, RegistryDir: registryDir(t)}
 	a := w.start(o)
 	o.unlisted = true
 	unlisted := w.start(o)

@@ -446,7 +446,7 @@ func TestSnapshotsRequireBond(t *testing.T) {
 		}
 		ask := func(s transport.Stream, group id.ID) {
 			t.Helper()
-			if _, err := s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
+			if _, err := s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{Group: group, Root: id.Random(), Manifest: true}))); err != nil {
 				t.Fatal(err)
 			}
 			got := make([]byte, 5)

@@ -58,7 +58,7 @@ type jsonType struct {
 }
 
 func newJSONType(c codec.Codec[json.RawMessage]) *jsonType {
-	return &jsonType{Schema: wire.Schema{Codec: c.Name(), Fingerprint: c.Fingerprint(), Description: codec.Description(c)}, codec: c}
+	return &jsonType{Codec: c.Name(), Fingerprint: c.Fingerprint(), Description: codec.Description(c), codec: c}
 }
 
 // jsonTypeFor returns the jsonType for another program's codec name and type description.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/net/link"
@@ -30,7 +29,7 @@ type Refusal struct {
 
 // String describes the refusal.
 func (r Refusal) String() string {
-	return r.names.Describe(r.Peer) + ": " + engine.Refusal{Code: link.Code(r.Reason), Detail: r.Detail, Remote: r.Remote, State: backoff.State{Failures: r.Tries}}.String()
+	return r.names.Describe(r.Peer) + ": " + engine.Refusal{Code: link.Code(r.Reason), Detail: r.Detail, Remote: r.Remote, Failures: r.Tries}.String()
 }
 
 func wrapRefusals(table *names.Table, in []engine.Refusal) []Refusal {

@@ -24,7 +24,7 @@ import (
 )
 
 func nodeCommand() *cobra.Command {
-	network := netflags.Network{Identity: netflags.Identity{AllowMissingTicket: true}}
+	network := netflags.Network{AllowMissingTicket: true}
 	var access netflags.Access
 	var memory netflags.Memory
 	var server serverFlags

@@ -78,8 +78,8 @@ type quote struct {
 // runNodes opens the nodes of this process and keeps them busy until it is killed.
 func runNodes() error {
 	ctx := context.Background()
-	names := strings.Split(os.Getenv(envNames), ",")
-	for _, name := range names {
+	names := strings.SplitSeq(os.Getenv(envNames), ",")
+	for name := range names {
 		net, err := mosaik.New(ctx, os.Getenv(envNetwork), mosaik.WithName(name), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 		if err != nil {
 			return err

@@ -174,7 +174,7 @@ func (h *history) summary() string {
 // The checks must detect each kind of violation.
 func TestChecks(t *testing.T) {
 	do := func(start, end time.Duration, op string, value, result int64) call {
-		return call{request: request{ID: int64(start), Op: op, Value: value}, start: start, end: end, result: result}
+		return call{ID: int64(start), Op: op, Value: value, start: start, end: end, result: result}
 	}
 	push := []call{do(1, 2, opPush, 7, 0)}
 	for name, c := range map[string]struct {

@@ -355,7 +355,7 @@ func pairHistories(history []*op, final *groupState, end time.Duration, unique b
 	}
 	for pair := range out {
 		for key := 2 * pair; key <= 2*pair+1; key++ {
-			d := collectionOp{command: command{Key: key}, read: true, known: true, value: final.Cells[key], end: end}
+			d := collectionOp{Key: key, read: true, known: true, value: final.Cells[key], end: end}
 			out[pair] = append(out[pair], porcupine.Operation{Call: int64(end), Return: int64(end + 1), Input: d})
 		}
 	}
@@ -397,7 +397,7 @@ func (r *checkResult) sequenceHistory(name string, history []*op, final *groupSt
 		}
 		if push && popped[o.Command.New] == nil && !left[o.Command.New] {
 			unknownPops--
-			d := collectionOp{command: command{Op: opUnknownPop, New: o.Command.New}}
+			d := collectionOp{Op: opUnknownPop, New: o.Command.New}
 			out = append(out, porcupine.Operation{Call: int64(max(o.Start, s.last)), Return: int64(end), Input: d})
 		}
 	}

@@ -358,9 +358,7 @@ func (cs *collectionSet) readAll(ctx context.Context, group int) (response, erro
 	_, err := cs.read(ctx, group, 0)
 	switch group {
 	case collMap:
-		for k, v := range cs.cells.All() {
-			b.Cells[k] = v
-		}
+		maps.Insert(b.Cells, cs.cells.All())
 	case collSet:
 		for k := range cs.set.All() {
 			b.Cells[k] = 1

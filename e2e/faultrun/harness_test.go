@@ -260,7 +260,7 @@ func TestLongestStall(t *testing.T) {
 		a, b = 0b011, 0b101
 	)
 	at := func(when time.Duration, good nodeSet, cut ...int) topologySample {
-		m := topologySample{at: when, topology: topology{healthy: good}}
+		m := topologySample{at: when, healthy: good}
 		m.voters[counterGroup], m.quorum[counterGroup] = 0b111, 2
 		for i := range 3 {
 			m.links[i] = 0b111

@@ -28,10 +28,9 @@ func (s *nodeSpec) startLog(ctx context.Context, net *mosaik.Network, emit func(
 	if err != nil {
 		return nil, err
 	}
-	n := &logNode{produced: make(chan struct{}), Workload: logcheck.Workload{
+	n := &logNode{produced: make(chan struct{}),
 		Log: log, Bounded: bounded, Interval: 100 * time.Millisecond, Padding: 6 << 10, Clock: hostTime,
-		Record: func(e logcheck.Event) { emit(reply{LogEvent: &e}) },
-	}}
+		Record: func(e logcheck.Event) { emit(reply{LogEvent: &e}) }}
 	go n.Consume(ctx)
 	ctx, n.stopProducers = context.WithCancel(ctx)
 	go func() {

@@ -121,7 +121,7 @@ func (o *oracle) begin(g group, seat, seller string) *write {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.attempts++
-	w := &write{group: g, began: time.Now(), sale: sale{Seat: seat, Buyer: fmt.Sprint(seller, "#", o.attempts)}}
+	w := &write{group: g, began: time.Now(), Seat: seat, Buyer: fmt.Sprint(seller, "#", o.attempts)}
 	o.writes[w.Buyer] = w
 	return w
 }

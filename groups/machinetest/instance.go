@@ -52,9 +52,9 @@ func (in *instance) try(do func()) (f *failure) {
 	case *failure:
 		f = r
 	case callError:
-		f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s failed: %w", in.call, r.error)}
+		f = &failure{index: in.index, err: fmt.Errorf("%s failed: %w", in.call, r.error)}
 	default:
-		f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s panicked: %v%s", in.call, r, panicStack(p))}
+		f = &failure{index: in.index, err: fmt.Errorf("%s panicked: %v%s", in.call, r, panicStack(p))}
 	}
 	f.instance = in
 	return f

@@ -49,7 +49,7 @@ func TestTicketSpecsAreTested(t *testing.T) {
 				continue
 			}
 			area := ""
-			for _, word := range strings.Fields(comment) {
+			for word := range strings.FieldsSeq(comment) {
 				if name, ok := strings.CutSuffix(word, ":"); ok {
 					area = name
 					continue

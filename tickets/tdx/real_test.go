@@ -89,7 +89,7 @@ func TestRealQuotesWithoutCollateral(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, ChainOnly())
 	recorded := readTestdata(t, "go-tdx-guest/tdx_prod_quote_SPR_E4.dat")
-	end := bytes.Index(recorded, []byte("\nextra bytes")) // go-tdx-guest appends this marker.
+	before, _, _ := bytes.Cut(recorded, []byte("\nextra bytes")) // go-tdx-guest appends this marker.
 	verify := func(text []byte) (attest.Claims, error) {
 		return v.Verify(attest.Evidence{Kind: Kind, Quote: text}, reportOf(t, text), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC))
 	}
@@ -97,7 +97,7 @@ func TestRealQuotesWithoutCollateral(t *testing.T) {
 		t.Errorf("with its padding: %+v, %v", c, err)
 	}
 	// The attributes are checked after the signatures.
-	if _, err := verify(recorded[:end]); err == nil || !strings.Contains(err.Error(), "lacks the attribute SEPT_VE_DISABLE") {
+	if _, err := verify(before); err == nil || !strings.Contains(err.Error(), "lacks the attribute SEPT_VE_DISABLE") {
 		t.Errorf("an early guest: %v", err)
 	}
 	if _, err := parseQuote(recorded); err == nil || !strings.Contains(err.Error(), "trailing data after its end") {

@@ -167,8 +167,8 @@ func mutate(v reflect.Value, random *rand.Rand, n int, extremes bool) bool {
 			}
 		}
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			if !mutate(v.Field(i), random, n, extremes) {
+		for _, field := range v.Fields() {
+			if !mutate(field, random, n, extremes) {
 				return false
 			}
 		}

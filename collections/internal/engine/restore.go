@@ -66,7 +66,7 @@ func (d *LossDetector) CheckInput(ctx context.Context, p remote.RestorePoint, o 
 // currentHistory reads the history of the source linearizably.
 func (in *Input) currentHistory(ctx context.Context) (uint64, error) {
 	if in.Source.Kind == KindLog {
-		x := &exchange.LogTrimPoint{Locate: logread.Locate{Position: logread.Position{Kind: logread.KindNext}}}
+		x := &exchange.LogTrimPoint{Position: logread.Position{Kind: logread.KindNext}}
 		err := in.Source.Backend.Perform(ctx, x, exchange.CallRead)
 		return x.History, err
 	}

@@ -37,7 +37,7 @@ func (c *cursor) ExtendLease(ctx context.Context, token string, lease, wait time
 	if err != nil {
 		return err
 	}
-	x := &extension{Renewal: replica.Renewal{Reader: ref, Lease: min(lease, engine.MaxLease)}, done: make(chan struct{})}
+	x := &extension{Reader: ref, Lease: min(lease, engine.MaxLease), done: make(chan struct{})}
 	separately := replica.CommitCursorOp(ref, 0, x.Lease)
 	queued := wait > 0 && c.invalid == nil && c.log.extensions.add(x)
 	if !queued {

@@ -149,7 +149,7 @@ func (s *stage) runBatch(ctx context.Context, r *cursorReader, batch []RawItem) 
 // process handles and commits a batch, if necessary in parts.
 func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) error {
 	first, last := &batch[0], &batch[len(batch)-1]
-	unit := replica.Unit{Range: replica.Range{First: first.Offset, Last: last.Offset}, FirstTime: first.Time.UnixNano(), LastTime: last.Time.UnixNano()}
+	unit := replica.Unit{First: first.Offset, Last: last.Offset, FirstTime: first.Time.UnixNano(), LastTime: last.Time.UnixNano()}
 	for attempt := 1; ; attempt++ {
 		if err := r.awaitLease(ctx); err != nil || ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -56,7 +56,7 @@ func (l *Log) describeRecord(item *RawItem, r *replica.Record, types []string) {
 type ItemFunc func(*RawItem, error) bool
 
 func (l *Log) locate(ctx context.Context, p logread.Position) (*exchange.LogLocate, error) {
-	x := &exchange.LogLocate{Locate: logread.Locate{Position: p, Stale: exchange.IsStale(ctx)}}
+	x := &exchange.LogLocate{Position: p, Stale: exchange.IsStale(ctx)}
 	err := l.call(ctx, x, exchange.ReadMode(ctx))
 	if err == nil && x.Diverged {
 		err = fault.ErrHistoryChanged
@@ -173,7 +173,7 @@ func (l *Log) scanAhead(ctx context.Context, s *logread.Scan, follow bool, recei
 		return true, nil
 	}
 	more = true
-	x := &exchange.LogReads{LogRead: exchange.LogRead{Batch: &logread.Batch{From: s.At, To: s.To}}}
+	x := &exchange.LogReads{Batch: &logread.Batch{From: s.At, To: s.To}}
 	failed := client.ReadAhead(ctx, x, scanMode(ctx, follow), func() bool {
 		more, err = receive(x.Batch)
 		x.From = s.At // another member continues here

@@ -165,7 +165,7 @@ func (w *workers) fetchEarly(ctx context.Context, slot replica.Identity) *earlyF
 	f := new(earlyFetch)
 	ctx, f.cancel = context.WithCancel(ctx)
 	f.running.Go(func() {
-		x := &exchange.LogFetchByClaim{LogFetch: exchange.LogFetch{Name: w.name}, Slot: slot}
+		x := &exchange.LogFetchByClaim{Name: w.name, Slot: slot}
 		if err := w.log.call(ctx, x, exchange.CallPoll); err == nil {
 			f.items, _ = w.log.jobItems(ctx, &x.LogFetch)
 		}

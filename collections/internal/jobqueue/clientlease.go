@@ -150,7 +150,7 @@ func (c *clientClaims) AttemptOf(ctx context.Context, d clientopt.Delivery) (cli
 	a, claim := &engine.Attempt{Source: c.Collection}, replica.JobRef{Key: credential.Key, Token: credential.Number}
 	switch {
 	case d.First != 0:
-		batch := replica.Unit{Range: replica.Range{First: d.First, Last: d.Last}, FirstTime: d.FirstTime.UnixNano(), LastTime: d.LastTime.UnixNano()}
+		batch := replica.Unit{First: d.First, Last: d.Last, FirstTime: d.FirstTime.UnixNano(), LastTime: d.LastTime.UnixNano()}
 		a.Delivery = replica.BatchDelivery(credential.CursorRef(), batch)
 		return a, nil // the log compares the proof
 	case c.Collection.Kind == engine.KindLog:

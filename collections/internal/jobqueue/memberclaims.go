@@ -134,7 +134,7 @@ func (c *memberClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 		}
 		responses := make([]ClaimResponse, n)
 		for i, r := range res {
-			responses[i] = ClaimResponse{WriteResult: exchange.WriteResult{Reply: *r}, sentAt: sentAt}
+			responses[i] = ClaimResponse{Reply: *r, sentAt: sentAt}
 			if r.OK {
 				c.Held.Add(responses[i].Ref())
 			}

@@ -142,7 +142,7 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 			if !x.Held(now) {
 				x.Reader = ""
 			}
-			info.Cursors = append(info.Cursors, exchange.CursorInfo{Progress: exchange.Progress{Name: name, Offset: x.Next, Estimated: x.Estimated}, Reader: x.Reader})
+			info.Cursors = append(info.Cursors, exchange.CursorInfo{Name: name, Offset: x.Next, Estimated: x.Estimated, Reader: x.Reader})
 		}
 		for w := range m.data.Log().AllWorkers() {
 			progress := exchange.Progress{Name: w.Name, Offset: w.Unfinished(), Lag: uint64(w.Open()), Lost: w.Lost, Estimated: w.Estimated}

@@ -58,7 +58,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		return nil, err
 	}
 	t, logger := coll.Types, coll.Local.NewLogger()
-	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
+	c := &member{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}
 	c.closing, c.startClosing = context.WithCancel(context.Background())
 	c.closingSkipsReplay = context.WithValue(c.closing, grouphealth.SkipReplay{}, true)
 	c.SetBackend(c)

@@ -150,7 +150,7 @@ func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k 
 	return func(yield func(string, replica.JobRow) bool) {
 		switch k.Rows {
 		case replica.KindList:
-			for i := rest.From; i < rest.To && yield(rest.Token, replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
+			for i := rest.From; i < rest.To && yield(rest.Token, replica.JobRow{Value: f.List().Get(i)}); i++ {
 			}
 		case replica.KindQueue:
 			q, skipped := f.Queue(), 0

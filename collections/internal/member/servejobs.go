@@ -169,7 +169,7 @@ func statusOf(q *replica.Queue, key string, now int64) exchange.JobStatus {
 		}
 		return exchange.JobStatus{CompletedJob: completed, State: exchange.JobCompleted}
 	}
-	s := exchange.JobStatus{CompletedJob: replica.CompletedJob{Key: key}, State: exchange.JobUnknown}
+	s := exchange.JobStatus{Key: key, State: exchange.JobUnknown}
 	if _, ok := q.Get(key); ok {
 		j := visibleJob(replica.JobRow{Job: q.Job(key)}, q, now).Job
 		s.State = j.State

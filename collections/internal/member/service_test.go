@@ -21,14 +21,14 @@ func TestOpenDuringLastClose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i, group := &instance{Local: engine.Local{Kind: engine.KindMap, Name: "m"}}, id.Of("group")
+	i, group := &instance{Kind: engine.KindMap, Name: "m"}, id.Of("group")
 	reported := func() status.Collection {
 		n := status.Node{Groups: []status.Group{{ID: group}}}
 		s.Describe(&n)
 		return n.Groups[0].Collection
 	}
 	open := func() *member {
-		c := &member{replicaView: replicaView{Collection: new(engine.Collection)}}
+		c := &member{Collection: new(engine.Collection)}
 		if c.indexed, err = i.addHandle(c, types, 0, nil); err != nil {
 			t.Fatal(err)
 		}

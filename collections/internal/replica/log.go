@@ -50,7 +50,7 @@ type Log struct {
 }
 
 func newLog() *Log {
-	return &Log{LogView: LogView{KeepBytes: DefaultKeepBytes, floor: 1, tail: segment{first: 1, next: 1}}}
+	return &Log{KeepBytes: DefaultKeepBytes, floor: 1, tail: segment{first: 1, next: 1}}
 }
 
 // Log returns the rows of a log.

@@ -185,7 +185,7 @@ func TestWorkersMatchModel(t *testing.T) {
 		completed, latest, reported := make(map[uint64]bool), make(map[uint64]uint64), uint64(0)
 		claim := func() {
 			next := l.log().Workers("w").Next
-			claims := l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: next, Keys: keys[next-1:]}, MaxAttempts: 3}, 1+rng.IntN(3))
+			claims := l.claim(ClaimRequest{OrderBy: "key", From: next, Keys: keys[next-1:], MaxAttempts: 3}, 1+rng.IntN(3))
 			reported += claims.Lost
 			for _, c := range claims.Jobs {
 				key := keys[c.Offset-1]
@@ -254,13 +254,13 @@ func TestConversionMarksOpenItems(t *testing.T) {
 	l := newTestLog(t)
 	l.do(OpenWorkersOp("w", "key", 1))
 	l.append("before")
-	job := l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: 1, Keys: []uint64{key}}}, 1).Jobs[0]
+	job := l.claim(ClaimRequest{OrderBy: "key", From: 1, Keys: []uint64{key}}, 1).Jobs[0]
 	l.at.Version++
 	for _, r := range l.replicas {
 		r.Apply(l.at, &Command{Format: LatestFormat})
 	}
 	l.append("after")
-	l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: 2, Keys: []uint64{key}}}, 1)
+	l.claim(ClaimRequest{OrderBy: "key", From: 2, Keys: []uint64{key}}, 1)
 	l.restore()
 	if !l.log().Workers("w").HasOpenFromEarlierFormat(key) {
 		t.Error("the first item is not marked")
@@ -277,7 +277,7 @@ func TestWorkersBoundOpenItems(t *testing.T) {
 	l.append(make([]string, MaxOpen+10)...)
 	l.do(OpenWorkersOp("w", "key", 1))
 	for from := uint64(1); from < MaxOpen+10; from += MaxAdmitted {
-		l.claim(ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: from, Keys: make([]uint64, MaxAdmitted)}}, 1)
+		l.claim(ClaimRequest{OrderBy: "key", From: from, Keys: make([]uint64, MaxAdmitted)}, 1)
 	}
 	if w := l.log().Workers("w"); w.Open() != MaxOpen || w.Queue().Len() != 1 {
 		t.Errorf("%d items are open, and %d are jobs", w.Open(), w.Queue().Len())
@@ -335,7 +335,7 @@ func TestLogIgnoresOffsetsOfOtherHistories(t *testing.T) {
 	if res := l.do(CommitCursorOp(reader, 2, 0)); res.Problem != ClaimLost {
 		t.Errorf("the commit returned %+v", res)
 	}
-	if claims := l.claim(ClaimRequest{Lookahead: Lookahead{History: reader.History, Floor: 3}}, 1); len(claims.Jobs) > 0 || l.log().Floor() != 1 {
+	if claims := l.claim(ClaimRequest{History: reader.History, Floor: 3}, 1); len(claims.Jobs) > 0 || l.log().Floor() != 1 {
 		t.Errorf("the claim returned %+v, and the floor is %d", claims, l.log().Floor())
 	}
 }

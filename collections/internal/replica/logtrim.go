@@ -89,7 +89,7 @@ func (l *Log) rewritePart(r *Replica, op *operation, res *Result) {
 	if l.rewriteDue() == 0 || op.offset() != l.parts[0].first || !r.inHistory(op.history()) {
 		return
 	}
-	old, moved := l.parts[0], Log{LogView: LogView{tailData: []byte(op.value)}}
+	old, moved := l.parts[0], Log{tailData: []byte(op.value)}
 	first, _, _ := Records(moved.tailData).Cut() // indexTail reports the error
 	moved.tail = segment{first: first.First, next: first.First, start: old.start + int64(old.size-len(op.value))}
 	if moved.indexTail() != nil || first.First <= old.first || moved.Next() != old.next {

@@ -146,7 +146,7 @@ func TestStoppedKeyStaysStopped(t *testing.T) {
 	l := newTestLog(t)
 	l.append("a1", "b1", "a2", "b2")
 	l.do(StoppingKeys(OpenWorkersOp("w", "key", 1)))
-	req := ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: 1, Keys: []uint64{1, 2, 1, 2}}, MaxAttempts: 1}
+	req := ClaimRequest{OrderBy: "key", From: 1, Keys: []uint64{1, 2, 1, 2}, MaxAttempts: 1}
 	first := l.claim(req, 4).Jobs
 	l.at.Time += int64(time.Minute)
 	policy := DefaultPolicy

@@ -40,7 +40,7 @@ func drawQueueOps(t *rapid.T, claims []JobRef, now int64, managed bool) []Op {
 		choices = append(choices,
 			[]Op{SetPolicyOp(policy)}, []Op{CompleteWithResultOp(claim, "result")}, []Op{PauseOp(flag)}, []Op{{Act: PurgeCompleted}},
 			[]Op{PurgeJobsOp(JobDelayed)}, []Op{{Act: RetryDelayed}}, []Op{PauseScheduleOp(string(key), flag)}, []Op{{Act: DeleteSchedule, Key: key}},
-			[]Op{SetScheduleOp(string(key), ScheduleDefinition{Timing: Timing{Every: d}, Key: "k", Value: "v", Unique: flag})},
+			[]Op{SetScheduleOp(string(key), ScheduleDefinition{Every: d, Key: "k", Value: "v", Unique: flag})},
 		)
 	}
 	return rapid.SampledFrom(choices).Draw(t, "ops")

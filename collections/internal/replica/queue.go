@@ -207,7 +207,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 	old, had := q.item(op.key)
 	p := queueItem{
 		key: op.key, orderKey: orderKeyOf(op.priority(), r.sequence()), Value: r.preserveFields(op.key, old.Value, v),
-		Origin: Origin{EnqueuedAt: max(r.applied.Time, 0), Trace: r.trace},
+		EnqueuedAt: max(r.applied.Time, 0), Trace: r.trace,
 	}
 	if op.act == Enqueue {
 		p.UniqueFor = op.uniqueFor()
@@ -348,9 +348,8 @@ func (q *Queue) clear(r *Replica, res *Result) {
 }
 
 func (q *Queue) frozen() rows {
-	f := &Queue{queueRows: queueRows{
-		keys: q.keys.copy(), jobs: *q.jobs.Copy(), due: *q.due.Copy(), failed: *q.failed.Copy(), readySince: *q.readySince.Copy(),
-	}}
+	f := &Queue{
+		keys: q.keys.copy(), jobs: *q.jobs.Copy(), due: *q.due.Copy(), failed: *q.failed.Copy(), readySince: *q.readySince.Copy()}
 	for i := range q.byState {
 		f.byState[i] = q.byState[i].copy()
 	}

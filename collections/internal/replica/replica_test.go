@@ -96,7 +96,7 @@ func (m *model) extreme(max, last bool) int {
 func (m *model) apply(now int64, o Op) {
 	op := o.plain()
 	m.seq++
-	for i := len(m.keys) - 1; i >= 0; i-- {
+	for i := range slices.Backward(m.keys) {
 		if m.expires[i] != 0 && m.expires[i] <= now {
 			m.remove(i)
 		}

@@ -157,7 +157,7 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 	skips := func(offset uint64) bool { return offset%3 == 0 }
 	applied, mostEntries, retried := make([]int, total+1), 0, false
 	for claims := 0; ; claims++ {
-		req := ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: l.log().Workers("w").Next}}
+		req := ClaimRequest{OrderBy: "key", From: l.log().Workers("w").Next}
 		for offset := req.From; offset < req.From+64 && l.log().Workers("w").Open() < 10_000; offset++ {
 			req.Keys = append(req.Keys, offset%2*(1+offset%1000)) // every second item has key 0
 		}

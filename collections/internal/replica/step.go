@@ -94,7 +94,7 @@ func unitKey(source RecordID, u Unit) string {
 // unitOfKey reverses unitKey, except for FirstTime.
 func unitOfKey(key string) Unit {
 	number := func(i int) uint64 { return binary.BigEndian.Uint64([]byte(key[consumerSize+8*i:][:8])) }
-	return Unit{Range: Range{First: number(1), Last: number(0)}, LastTime: int64(number(2))}
+	return Unit{First: number(1), Last: number(0), LastTime: int64(number(2))}
 }
 
 // stepOutcomes holds the outcomes of steps. The zero value is empty.
@@ -127,7 +127,7 @@ func (s *stepOutcomes) ascend(from string, f func(key string) bool) {
 func (s *stepOutcomes) remove(source RecordID, r Range, time int64) (lowest uint64, ok bool) {
 	lowest = math.MaxUint64
 	var keys []string
-	s.ascend(unitKey(source, Unit{Range: Range{Last: r.First}}), func(key string) bool {
+	s.ascend(unitKey(source, Unit{Last: r.First}), func(key string) bool {
 		u := unitOfKey(key)
 		if u.Last <= r.Last && u.LastTime <= time {
 			keys, lowest = append(keys, key), min(lowest, u.First)
@@ -148,7 +148,7 @@ func (s *stepOutcomes) removeConsumer(source RecordID) {
 // otherBatch returns a batch with outcomes that shares items with u, but is not u.
 func (s *stepOutcomes) otherBatch(source RecordID, u Unit) (Unit, bool) {
 	own := unitKey(source, u)
-	for from := unitKey(source, Unit{Range: Range{Last: u.First}}); ; {
+	for from := unitKey(source, Unit{Last: u.First}); ; {
 		var next string
 		s.ascend(from, func(key string) bool {
 			next = key[:unitKeySize]

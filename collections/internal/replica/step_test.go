@@ -213,7 +213,7 @@ func checkJobNumbers(t *rapid.T, q *Queue, units map[string]Unit) {
 	present := make(map[string]bool)
 	for row := range q.all().ascend("") {
 		p := row.queueItem()
-		unit := Unit{Range: Range{First: q.numbers.of(&p)}, FirstTime: q.originOf(&p).EnqueuedAt}
+		unit := Unit{First: q.numbers.of(&p), FirstTime: q.originOf(&p).EnqueuedAt}
 		if old, ok := units[p.Data]; ok && old != unit {
 			t.Fatalf("job %s has changed from %v to %v", p.Data, old, unit)
 		}

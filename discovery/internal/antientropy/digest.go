@@ -28,7 +28,7 @@ type Item struct {
 
 // ItemOf returns the item for an update, which must contain an entry or a departure.
 func ItemOf(u wire.Update) Item {
-	it := Item{Peer: u.Peer(), Row: wire.Row{Prefix: wire.PrefixOf(u.Peer()), Start: u.Start(), Age: u.Age}}
+	it := Item{Peer: u.Peer(), Prefix: wire.PrefixOf(u.Peer()), Start: u.Start(), Age: u.Age}
 	if u.Departure != nil {
 		it.Departed = true
 		it.LastAlive = u.Departure.At

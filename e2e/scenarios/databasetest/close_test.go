@@ -233,11 +233,11 @@ func TestCloseWaitsForCloseState(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		h.wantOpen(0)
 	}
-	simulate(t, "slow", setup{behavior: behavior{close: 500 * ms}}, func(t *testing.T, l *lab) {
+	simulate(t, "slow", setup{close: 500 * ms}, func(t *testing.T, l *lab) {
 		must(0, l.hosts[0].Close())
 		l.hosts[0].wantOpen(0)
 	})
-	simulate(t, "hung", setup{behavior: behavior{close: time.Minute}}, func(t *testing.T, l *lab) { wantBusy(t, l.hosts[0]) })
+	simulate(t, "hung", setup{close: time.Minute}, func(t *testing.T, l *lab) { wantBusy(t, l.hosts[0]) })
 	simulate(t, "hung on a discarded instance", setup{opts: []groups.Option{shortLog}}, func(t *testing.T, l *lab) {
 		h := l.fallBehind()
 		h.set(behavior{close: 5 * time.Minute})

@@ -16,7 +16,7 @@ import (
 
 // One commit covers all commands that wait. With a commit for each command, the limit would be 200 commands per second.
 func TestCommitPerBatch(t *testing.T) {
-	s := setup{behavior: behavior{flush: 5 * ms}}
+	s := setup{flush: 5 * ms}
 	for name, timeout := range map[string]time.Duration{"arrivals": 10 * time.Second, "short deadlines": 50 * ms} {
 		eachApply(t, name, s, func(t *testing.T, l *lab) {
 			const calls = 1500
@@ -113,7 +113,7 @@ func TestRunsAreBounded(t *testing.T) {
 
 // The database itself reports a read of unflushed commands.
 func TestReadsSeeOnlyFlushedCommands(t *testing.T) {
-	s := setup{behavior: behavior{apply: ms, flush: 20 * ms}, opts: []groups.Option{shortLog}}
+	s := setup{apply: ms, flush: 20 * ms, opts: []groups.Option{shortLog}}
 	eachApply(t, "load", s, func(t *testing.T, l *lab) {
 		check := func(ctx context.Context, err error) {
 			if err != nil && ctx.Err() == nil {

@@ -31,7 +31,7 @@ func TestRoundTripsOfEarlyCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx := t.Context()
-				l := &lab{Sim: testnet.Simulated(t, 0, testnet.Links(testnet.Link{Delay: rtt / 2})), scenario: scenario{leader: leader}, t: t}
+				l := &lab{Sim: testnet.Simulated(t, 0, testnet.Links(testnet.Link{Delay: rtt / 2})), leader: leader, t: t}
 				for i := range voters + 1 {
 					l.Add(mosaik.WithTags(nodeTag(i)))
 				}

@@ -40,7 +40,7 @@ func TestFinishAttemptClassifiesResults(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			k := &candidate{inFlight: 1}
-			caller := &Caller{svc: &Service{node: &node.Node{Config: node.Config{Names: names.NewTable()}}}, candidates: []*candidate{k}, localVersion: discovery.Version{Update: 3}}
+			caller := &Caller{svc: &Service{node: &node.Node{Names: names.NewTable()}}, candidates: []*candidate{k}, localVersion: discovery.Version{Update: 3}}
 			err := caller.finishAttempt(k, &c.result, c.err)
 			if _, failure := errors.AsType[*Failure](c.want); failure {
 				if _, ok := errors.AsType[*Failure](err); !ok {

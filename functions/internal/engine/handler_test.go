@@ -62,9 +62,9 @@ func TestEveryCallGetsOneResponse(t *testing.T) {
 		{"it fails", func(context.Context, *Call) ([]byte, *wire.Failure) {
 			return []byte("half"), &wire.Failure{Code: 5, Text: "no"}
 		},
-			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: 5, Text: "no"}}},
+			wire.Frame{Kind: wire.KindFail, Code: 5, Text: "no"}},
 		{"it panics", func(context.Context, *Call) ([]byte, *wire.Failure) { panic("oh") },
-			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: codeInternal, Text: "the function panicked"}}},
+			wire.Frame{Kind: wire.KindFail, Code: codeInternal, Text: "the function panicked"}},
 		{"it calls runtime.Goexit", func(context.Context, *Call) ([]byte, *wire.Failure) { runtime.Goexit(); return nil, nil },
 			wire.Frame{Kind: wire.KindFail, Failure: goexitFailure}},
 	} {

@@ -27,7 +27,7 @@ func TestReceiveAssemblesFrames(t *testing.T) {
 		{what: "a response in parts", frames: []wire.Frame{frame(wire.KindReply, 6, "on"), frame(wire.KindPart, 0, "e "), frame(wire.KindPart, 0, "1!")},
 			want: result{body: []byte("one 1!"), response: "type", load: 7}},
 		{what: "half a response", frames: []wire.Frame{frame(wire.KindReply, 6, "one")}},
-		{what: "a failure", frames: []wire.Frame{{Kind: wire.KindFail, Failure: wire.Failure{Code: 5, Text: "no"}}},
+		{what: "a failure", frames: []wire.Frame{{Kind: wire.KindFail, Code: 5, Text: "no"}},
 			want: result{failure: &wire.Failure{Code: 5, Text: "no"}}},
 		{what: "a failure after half a response", frames: []wire.Frame{frame(wire.KindReply, 6, "one"), {Kind: wire.KindFail}}, want: result{failure: &wire.Failure{}}},
 		{what: "a stream", stream: true, frames: []wire.Frame{frame(wire.KindItem, 1, "a"), frame(wire.KindItem, 2, "b"), frame(wire.KindPart, 0, "c"), {Kind: wire.KindEnd, Load: 9}},

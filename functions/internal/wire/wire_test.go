@@ -24,7 +24,7 @@ var samples = []Frame{
 	{Kind: KindReply, Call: 300, Load: 7, Size: 1, Body: []byte("x")},
 	{Kind: KindItem, Call: 300, Size: 1, Body: []byte("x")},
 	{Kind: KindEnd, Call: 300, Load: 7},
-	{Kind: KindFail, Call: 300, Load: 7, Failure: Failure{Outcome: Refused, Code: 5, Text: "no", Detail: 9, Details: "why"}},
+	{Kind: KindFail, Call: 300, Load: 7, Outcome: Refused, Code: 5, Text: "no", Detail: 9, Details: "why"},
 	{Kind: KindClosed},
 	{Kind: KindUnbind, Binding: 300},
 	{Kind: KindBaggage, Call: 1, Binding: 3, Size: 3, Parent: &tracing.Parent{SpanContext: parent.SpanContext, Baggage: "a=1"}, Body: []byte("abc")},
@@ -56,7 +56,7 @@ func TestFrames(t *testing.T) {
 	}
 	for _, f := range []Frame{
 		{Kind: 99}, {Kind: KindCall, Size: MaxMessage + 1}, {Kind: KindReply, Size: 1, Body: []byte("two")},
-		{Kind: KindPart, Body: make([]byte, MaxPart+1)}, {Kind: KindFail, Failure: Failure{Text: strings.Repeat("x", MaxText+1)}},
+		{Kind: KindPart, Body: make([]byte, MaxPart+1)}, {Kind: KindFail, Text: strings.Repeat("x", MaxText+1)},
 	} {
 		var got Frame
 		if got.Decode(f.Append(nil)) == nil {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/node/admission"
 )
@@ -93,7 +92,7 @@ func (l *localGroup) denialsLocked(now time.Time) (out []PeerRejection) {
 	for _, e := range l.listed {
 		if v := l.admission.Check(*e.entry, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
 			r := Rejection{Code: link.CodeGroupNotAllowed, Reason: truncateReason(v.Reason)}
-			out = append(out, PeerRejection{Rejection: r, Peer: e.id, State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
+			out = append(out, PeerRejection{Rejection: r, Peer: e.id, Since: v.Since, NextAttempt: v.Retry})
 		}
 	}
 	return out

@@ -114,10 +114,8 @@ func Start(env Env) *Mesh {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.links = peerlink.Open(&m.mu, peerlink.Config[*mux]{
-		Frames: peerlink.Frames{
-			MaxSent: maxFrame, MaxReceived: maxFrame, Ping: pingFrame{}.append,
-			Buffer: SendBuffer(env.Memory), SharedBacklog: env.Memory.Buffer(link.DefaultSharedBacklog),
-		},
+		MaxSent: maxFrame, MaxReceived: maxFrame, Ping: pingFrame{}.append,
+		Buffer: SendBuffer(env.Memory), SharedBacklog: env.Memory.Buffer(link.DefaultSharedBacklog),
 		Host:          env.Host,
 		Logger:        env.Logger,
 		Protocol:      Protocol,

@@ -157,10 +157,10 @@ func (n *testNode) join(group id.ID, edit func(*GroupConfig)) *testSink {
 	s := &testSink{world: n.world, up: make(map[id.PeerID]*Bond)}
 	s.cond.L = &s.mu
 	l := GroupConfig{
-		Group:    group,
-		Secret:   id.Of("secret"),
-		Sink:     s,
-		Commands: Commands{Codec: "test/1", Fingerprint: id.Of("schema")},
+		Group:  group,
+		Secret: id.Of("secret"),
+		Sink:   s,
+		Codec:  "test/1", Fingerprint: id.Of("schema"),
 		Traffic: Traffic{
 			Sent:          prometheus.NewCounter(prometheus.CounterOpts{Name: "a"}),
 			SentBytes:     prometheus.NewCounter(prometheus.CounterOpts{Name: "b"}),

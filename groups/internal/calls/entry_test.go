@@ -72,7 +72,7 @@ func TestStamps(t *testing.T) {
 	for i, c := range []struct{ at, want clock.Time }{
 		{0, 0}, {at + 5, at}, {at + 999_999, 0}, {at + clock.Resolution, at + clock.Resolution}, {at, 0}, {at + 2*clock.Resolution - 1, 0},
 	} {
-		q.Add(QueuedRun{Run: Run{Session: 7, First: uint64(i + 1), Items: []wire.Item{{Count: 1, Payload: []byte("x")}}}})
+		q.Add(QueuedRun{Session: 7, First: uint64(i + 1), Items: []wire.Item{{Count: 1, Payload: []byte("x")}}})
 		data, runs, part := q.NextEntry(c.at)
 		q.Appended(c.at, runs, part, func(*QueuedRun, Index) {})
 		got, rest := SplitStamp(data)

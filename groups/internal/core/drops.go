@@ -114,7 +114,7 @@ func (mg *merger) audit(m *wire.Audit) (_ *wire.Audited, lastEntry uint64) {
 	var found []loggedCall
 	offset, err := mg.scanCalls(func(entry, session, number uint64, it Item) {
 		if r := wanted[session]; r.First <= number && number <= r.Last {
-			found = append(found, loggedCall{wire.ReproposedCall{Session: session, Number: number, Item: wire.Item{Count: uint32(it.Count)}}, it.First})
+			found = append(found, loggedCall{wire.ReproposedCall{Session: session, Number: number, Count: uint32(it.Count)}, it.First})
 			lastEntry, missing = entry, missing-1
 		}
 	})

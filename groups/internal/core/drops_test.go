@@ -49,7 +49,7 @@ func TestAuditLimits(t *testing.T) {
 			mg.mergeState, mg.userIndex = genesis.MergeState{Phase: genesis.Frozen, Attempt: 1, Into: into}, total
 			var calls []loggedCall
 			for i := range c.sessions {
-				call := wire.ReproposedCall{Session: i + 1, Number: 1, Item: wire.Item{Count: uint32(c.commandsEach)}}
+				call := wire.ReproposedCall{Session: i + 1, Number: 1, Count: uint32(c.commandsEach)}
 				calls = append(calls, loggedCall{call, 1 + i*c.commandsEach})
 			}
 			mg.tracker.prepare(1, calls)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -57,14 +56,14 @@ func TestLearnCommitted(t *testing.T) {
 			}
 			term, lead := r.term, other.eng.self
 			if !x.follows {
-				e := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: &term, Index: proto.Uint64(last + 1)}
+				e := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: &term, Index: new(last + 1)}
 				before, err := r.log.Term(last)
 				if err != nil {
 					t.Fatal(err)
 				}
 				r.Receive(c.now, other.peer, &wire.Raft{HistoryID: r.historyID, Msg: &raftpb.Message{
 					Type: raftpb.MsgApp.Enum(), From: &lead, To: &r.self, Term: &term, Index: &last, LogTerm: &before,
-					Entries: []*raftpb.Entry{e}, Commit: proto.Uint64(r.commitIndex),
+					Entries: []*raftpb.Entry{e}, Commit: new(r.commitIndex),
 				}})
 				one.flush()
 				r.rn.ForgetLeader()

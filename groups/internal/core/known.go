@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -90,12 +91,13 @@ func (j *joiner) knownHistoryText() string {
 	case j.cfg.Durable:
 		reset = "stop this node, " + command + ", and start it again"
 	}
-	text := "bootstrap blocked: the group has " + history + ", and none of its members is reachable; " +
-		"start a node that has the data; to give up the data and start empty instead, " + reset
+	var text strings.Builder
+	text.WriteString("bootstrap blocked: the group has " + history + ", and none of its members is reachable; " +
+		"start a node that has the data; to give up the data and start empty instead, " + reset)
 	for _, o := range j.obstacles {
 		if o.Kind.Rejected() {
-			text += "; " + o.Text
+			text.WriteString("; " + o.Text)
 		}
 	}
-	return text
+	return text.String()
 }

@@ -125,7 +125,7 @@ func (m *mergeTracker) enqueue(from id.PeerID, msg *wire.Repropose, q *calls.Que
 			break
 		}
 		if c.Number == q.LastOf(c.Session)+1 {
-			x = calls.QueuedRun{Run: calls.Run{Session: c.Session, First: c.Number, Items: []wire.Item{c.Item}}}
+			x = calls.QueuedRun{Session: c.Session, First: c.Number, Items: []wire.Item{c.Item}}
 		}
 	}
 	flush()

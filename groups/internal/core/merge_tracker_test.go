@@ -36,7 +36,7 @@ func expect[T any](t *testing.T, what string, got, want T) {
 }
 
 func reproposedCall(session, number uint64, payload string) wire.ReproposedCall {
-	return wire.ReproposedCall{Session: session, Number: number, Item: wire.Item{Count: 1, Payload: []byte(payload)}}
+	return wire.ReproposedCall{Session: session, Number: number, Count: 1, Payload: []byte(payload)}
 }
 
 // Calls from another history are queued once, in session order, and acknowledged when all of them are committed.

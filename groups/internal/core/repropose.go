@@ -120,9 +120,8 @@ func (mg *merger) toRepropose() (out outgoingMerge, err error) {
 	// The resolved calls get a separate session, derived from the history ID so that it is the same on every member.
 	session := max(binary.BigEndian.Uint64(mg.historyID[:]), 1)
 	for i, x := range mg.cfg.Resolve(mg.itemsOf(calls)) {
-		out.calls = append(out.calls, loggedCall{ReproposedCall: wire.ReproposedCall{
-			Session: session, Number: uint64(i + 1), Item: wire.Item{Count: uint32(x.Count), Payload: x.Payload},
-		}})
+		out.calls = append(out.calls, loggedCall{
+			Session: session, Number: uint64(i + 1), Count: uint32(x.Count), Payload: x.Payload})
 	}
 	if a := mg.auditor; a != nil { // the function may have preserved a write in a different command
 		out.dropped = wire.Drops{Writes: uint64(a.Omitted(mg.itemsOf(own), mg.itemsOf(out.calls))), Bound: wire.AtMost}
@@ -136,7 +135,7 @@ func (mg *merger) callsAfter(from uint64) ([]loggedCall, error) {
 	offset, err := mg.scanCalls(func(entry, session, number uint64, it Item) {
 		if entry > from {
 			again := wire.ReproposedCall{Session: session, Number: number,
-				Item: wire.Item{Count: uint32(it.Count), Payload: mg.selfContained(entry, &it)}}
+				Count: uint32(it.Count), Payload: mg.selfContained(entry, &it)}
 			out = append(out, loggedCall{ReproposedCall: again, index: it.First})
 		}
 	})
@@ -156,7 +155,7 @@ func (mg *merger) scanCalls(visit func(entry, session, number uint64, it Item)) 
 	if err != nil {
 		return 0, err
 	}
-	end := logScanner{controlState: controlState{policy: mg.ancestry.Policy}, sessions: member.NewSessions(0)}
+	end := logScanner{policy: mg.ancestry.Policy, sessions: member.NewSessions(0)}
 	if first > firstIndex+1 {
 		end.lastSeq, end.policy = make(map[uint64]uint64), mg.policy
 	}

@@ -409,7 +409,7 @@ func (s *snapshots) inherit(from wire.HistoryID, conf *raftpb.ConfState) {
 			keep = i
 		}
 	}
-	for i := len(s.all) - 1; i >= 0; i-- {
+	for i := range slices.Backward(s.all) {
 		if i != keep {
 			s.drop(i)
 		}

@@ -140,7 +140,7 @@ func (w *world) tick() {
 		}
 		for _, o := range w.histories {
 			if o != h && o.mergeState.Phase != Dissolved && w.rng.Float64() < 0.05 {
-				r := Rival{Side: Side{Key: o.key()}, Frozen: o.mergeState.Phase == Frozen}
+				r := Rival{Key: o.key(), Frozen: o.mergeState.Phase == Frozen}
 				w.send(func() { h.seen[r.Key.ID] = r })
 			}
 		}

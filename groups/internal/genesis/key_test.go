@@ -10,10 +10,10 @@ import (
 )
 
 func TestOutranks(t *testing.T) {
-	recovered := Side{Key: Key{Forced: 1, Commands: 1}, Branch: Branch{Reason: wire.Ordered, LastRecovery: 1}}
-	unused := Side{Key: Key{Forced: 1}, Branch: recovered.Branch}
-	available := Side{Key: Key{Forced: 1, Commands: 1}, Branch: Branch{Reason: wire.Availability}}
-	old := Side{Key: Key{Commands: 100}}
+	recovered := Side{Forced: 1, Commands: 1, Branch: Branch{Reason: wire.Ordered, LastRecovery: 1}}
+	unused := Side{Forced: 1, Branch: recovered.Branch}
+	available := Side{Forced: 1, Commands: 1, Branch: Branch{Reason: wire.Availability}}
+	old := Side{Commands: 100}
 	with := func(s Side, standing wire.Standing) Side { s.Standing = standing; return s }
 	compacted := func(s Side) Side { s.Compacted = true; return s }
 	ahead, kept := wire.Standing{Ahead: true}, wire.Standing{Ahead: true, KeptQuorum: true}
@@ -30,7 +30,7 @@ func TestOutranks(t *testing.T) {
 		"an unused recovery would discard state": {compacted(with(old, ahead)), unused},
 		"an earlier recovery is compacted":       {later, compacted(with(recovered, ahead))},
 		"availability, no further commands":      {available, compacted(old)},
-		"availability, no commands at all":       {old, Side{Key: Key{Forced: 1}, Branch: available.Branch}},
+		"availability, no commands at all":       {old, Side{Forced: 1, Branch: available.Branch}},
 		"availability, further commands":         {with(old, ahead), available},
 		"the hosts of a recovery were replaced":  {later, with(recovered, ahead)},
 		"an old host was recovered to merge":     {with(recovered, kept), larger},
@@ -48,7 +48,7 @@ func TestExactlyOneSideWins(t *testing.T) {
 		small := func() uint64 { return rapid.Uint64Range(0, 2).Draw(t, "number") }
 		side := func(id byte) Side {
 			return Side{
-				Key:      Key{Compacted: flag(), Forced: small(), Commands: small(), ID: ID{id}},
+				Compacted: flag(), Forced: small(), Commands: small(), ID: ID{id},
 				Branch:   Branch{Reason: []wire.Reason{0, wire.Ordered, wire.Availability}[small()], LastRecovery: clock.Time(small())},
 				Standing: wire.Standing{Ahead: flag(), KeptQuorum: flag()},
 			}

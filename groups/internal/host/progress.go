@@ -167,9 +167,9 @@ func (p *Progress) markApplied(epoch, raft uint64) {
 func (p *Progress) expire(before time.Duration, cause error) {
 	p.mu.Lock()
 	var expired []*Read
-	for i := len(p.reads) - 1; i >= 0; i-- {
-		if p.reads[i].start <= before {
-			expired = append(expired, p.reads[i])
+	for _, v := range slices.Backward(p.reads) {
+		if v.start <= before {
+			expired = append(expired, v)
 		}
 	}
 	if len(expired) > 0 {

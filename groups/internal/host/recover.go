@@ -61,12 +61,13 @@ func (g *Group) planRecovery(ctx context.Context, s *State) (string, *core.Reque
 		if _, err := g.Request(ctx, g.done, query); err != nil {
 			return "", nil, err
 		}
-		plan := "no reachable member has the group's data: " + g.Names().Describe(g.svc.node.ID()) + " bootstraps the group again" +
-			"\n  all commands are lost, unless the missing members return"
+		var plan strings.Builder
+		plan.WriteString("no reachable member has the group's data: " + g.Names().Describe(g.svc.node.ID()) + " bootstraps the group again" +
+			"\n  all commands are lost, unless the missing members return")
 		for _, o := range query.Silent {
-			plan += "\n  " + o.Text
+			plan.WriteString("\n  " + o.Text)
 		}
-		return plan, &core.Request{Kind: core.RequestBootstrap}, nil
+		return plan.String(), &core.Request{Kind: core.RequestBootstrap}, nil
 	}
 	p, err := g.Request(ctx, g.done, &core.Request{Kind: core.RequestPlan})
 	if err != nil || !p.Needed {

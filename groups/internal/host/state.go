@@ -70,8 +70,8 @@ type stateHolder struct {
 
 func (h *stateHolder) init() {
 	h.current.Store(&State{
-		Status: core.Status{Code: status.CodeJoining, Reason: "the member is starting"},
-		next:   make(chan struct{}),
+		Code: status.CodeJoining, Reason: "the member is starting",
+		next: make(chan struct{}),
 	})
 }
 

@@ -100,7 +100,7 @@ func (s *Service) listStored(running []*Group, starting bool) (out []capture.Sto
 				continue
 			}
 			out = append(out, capture.StoredGroup{
-				Group:    capture.Group{ID: cmp.Or(note.ID, group), Name: note.Name},
+				ID: cmp.Or(note.ID, group), Name: note.Name,
 				Restored: note.Restored, Starting: starting && inv.stored[group],
 			})
 		}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
 func TestWindowExpiresCallsBehindUpkeep(t *testing.T) {
@@ -47,7 +45,7 @@ func TestWindowForgetsSlowCommands(t *testing.T) {
 	w := window{maxCalls: 10}
 	w.pacer.Committed(0, 4, nil)
 	call := func() *Call {
-		c := &Call{Call: core.Call{Count: 1}}
+		c := &Call{Count: 1}
 		c.entry.Timeout, c.entry.Deadline = time.Second, time.Second
 		return c
 	}

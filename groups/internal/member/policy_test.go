@@ -32,7 +32,7 @@ func TestTargetVoters(t *testing.T) {
 //	~  behind   ?  unhealthy   ^  away      !  dead      -  leaving
 //	*  leader   o  observer    #  durable   x  closing   +  votes although it is volatile
 func parse(t *testing.T, text string) (all []State) {
-	for _, f := range strings.Fields(text) {
+	for f := range strings.FieldsSeq(text) {
 		s := State{ID: uint64(f[0] | 0x20), Voter: f[0] < 'a', Healthy: true, CaughtUp: true, Volatile: true}
 		for _, c := range f[1:] {
 			switch c {

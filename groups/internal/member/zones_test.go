@@ -14,7 +14,7 @@ func parseZones(t *testing.T, text string) []State {
 	all := parse(t, strings.ReplaceAll(text, "/", " "))
 	i := 0
 	for zone, members := range strings.Split(text, "/") {
-		for range strings.Fields(members) {
+		for range strings.FieldsSeq(members) {
 			all[i].Zone, all[i].Restarting = strings.Repeat("z", zone), all[i].Closing
 			i++
 		}

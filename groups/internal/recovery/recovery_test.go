@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 //
 //	?  unreachable   !  dead   ~  connected, but has not sent a hello
 func parse(t *testing.T, text string) (v View) {
-	for _, f := range strings.Fields(text) {
+	for f := range strings.FieldsSeq(text) {
 		m := Member{ID: uint64(f[0] | 0x20), Peer: id.PeerID{f[0] | 0x20}, Voter: f[0] < 'a', Reachable: true, Confirmed: true}
 		for _, c := range f[1:] {
 			switch c {
@@ -81,7 +81,7 @@ func TestView(t *testing.T) {
 
 // reports parses log reports. Each report is a letter, followed by the term and index of the last entry, as in a2.17.
 func reports(t *testing.T, text string) (out []Survivor) {
-	for _, f := range strings.Fields(text) {
+	for f := range strings.FieldsSeq(text) {
 		s := Survivor{Peer: id.PeerID{f[0]}, Member: uint64(f[0])}
 		if _, err := fmt.Sscanf(f[1:], "%d.%d", &s.Term, &s.Last); err != nil {
 			t.Fatalf("%q in %q: %v", f, text, err)
@@ -117,7 +117,7 @@ func TestDecide(t *testing.T) {
 		{"A B? C D?", "-a", "a1.5 c1.5", "a", false},
 	} {
 		var pending []Change
-		for _, f := range strings.Fields(x.pending) {
+		for f := range strings.FieldsSeq(x.pending) {
 			pending = append(pending, Change{Member: uint64(f[1]), Votes: f[0] == '+'})
 		}
 		v, from := parse(t, x.members), reports(t, x.reports)

@@ -91,7 +91,7 @@ func (s *Scenario) drawQuorum() (quorum []*Node) {
 	if !isQuorumOfAll(quorum, sets) {
 		return nil
 	}
-	for i := len(quorum) - 1; i >= 0; i-- {
+	for i := range slices.Backward(quorum) {
 		if fewer := slices.Delete(slices.Clone(quorum), i, i+1); isQuorumOfAll(fewer, sets) {
 			quorum = fewer
 		}

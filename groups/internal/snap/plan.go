@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -365,7 +366,7 @@ func (p *Plan) Err() error { return p.failed }
 
 // describeFailures describes the last failure of each source.
 func (p *Plan) describeFailures() string {
-	text := ""
+	var text strings.Builder
 	for _, s := range p.sources {
 		reason := s.lastFailure
 		switch {
@@ -374,7 +375,7 @@ func (p *Plan) describeFailures() string {
 		case reason == "":
 			continue
 		}
-		text += fmt.Sprintf("; %s %s", p.limits.Describe(s.peer), reason)
+		text.WriteString(fmt.Sprintf("; %s %s", p.limits.Describe(s.peer), reason))
 	}
-	return text
+	return text.String()
 }

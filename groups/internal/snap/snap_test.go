@@ -144,8 +144,8 @@ func TestEncodingsAreStable(t *testing.T) {
 		want string
 	}{
 		{m, "01c801fa0106656e67696e65592132015e834b369e85c4752808f079cfbdb4425f8d1c955678a08d7e657a3616f882d36996557f86daa6badb121f5b65bfa163c40d0c18d75894d8c30e0bd0"},
-		{&RequestFrame{Group: group, Root: root, Request: Request{Chunk: 200}}, ids + "c901"},
-		{&RequestFrame{Group: group, Root: root, Request: Request{Manifest: true}}, ids + "00"},
+		{&RequestFrame{Group: group, Root: root, Chunk: 200}, ids + "c901"},
+		{&RequestFrame{Group: group, Root: root, Manifest: true}, ids + "00"},
 		{&RequestFrame{Group: group, Root: root, Part: PartRange{group, 200, 3}}, ids + "01" + ids[:64] + "c80103"},
 		{&Manifest{Chunk: 1, Parts: []PartRef{{Key: 7, Size: 200, Hash: group}}}, "020107c801" + ids[:64] + "010000"},
 	} {
@@ -178,8 +178,8 @@ func FuzzDecodeManifest(f *testing.F) {
 func TestRequestEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		q := RequestFrame{Group: id.Of("g"), Root: id.Of("r")}
-		q.Manifest = rapid.Bool().Draw(t, "manifest")
+		q := RequestFrame{Group: id.Of("g"), Root: id.Of("r"),
+			Manifest: rapid.Bool().Draw(t, "manifest")}
 		if !q.Manifest {
 			q.Chunk = rapid.IntRange(0, math.MaxInt32-1).Draw(t, "chunk")
 		}
@@ -198,7 +198,7 @@ func TestRequestEncoding(t *testing.T) {
 }
 
 func FuzzDecodeRequest(f *testing.F) {
-	f.Add(wirefmt.Append(nil, &RequestFrame{Request: Request{Chunk: 3}}))
+	f.Add(wirefmt.Append(nil, &RequestFrame{Chunk: 3}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var q RequestFrame
 		if err := wirefmt.Decode(b, &q); err == nil && q.Chunk < 0 {

@@ -48,7 +48,7 @@ func TestCursorProperties(t *testing.T) {
 		chunks := (len(v.data) + size - 1) / size
 		c := newCursor(guard, v, size)
 		defer c.close()
-		for n := 0; n < chunks; n++ {
+		for n := range chunks {
 			if rapid.Bool().Draw(t, "skip") {
 				continue
 			}

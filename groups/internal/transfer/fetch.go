@@ -75,7 +75,7 @@ func (s *Snapshots) Fetch(request core.Fetch) bool {
 		return true
 	}
 	f := &fetch{
-		Snapshots: s, Prepared: Prepared{request: request, name: newName()},
+		Snapshots: s, request: request, name: newName(),
 		responses: make(chan response), sources: make(map[id.PeerID]*source), done: make(chan struct{}),
 	}
 	f.ctx, f.cancel = context.WithCancel(s.ctx)

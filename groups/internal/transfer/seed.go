@@ -48,7 +48,7 @@ func DescribeBackup(stored logstore.Image) *core.Backup {
 	if err != nil {
 		return nil
 	}
-	b := &core.Backup{Backup: wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}}
+	b := &core.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}
 	if meta := string(stored.Meta()); meta == RollbackMeta {
 		b.Source = h.History // groups.RestoreAll promises that the member joins any history
 	}

@@ -29,7 +29,7 @@ var lifecycleMessages = []Message{
 	&Founded{Value: someAncestry},
 	&Absorb{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, Forced: 4, Commands: 5, Done: true},
 	&Verdict{HistoryID: HistoryID{1}, Of: HistoryID{2}, Attempt: 3, Verdict: Moved, Forced: 4, Commands: 5, Into: HistoryID{6}, Surfaced: true, Parents: someAncestry.Parents},
-	&Repropose{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, At: 4, Items: []ReproposedCall{{Session: 5, Number: 6, Item: Item{Count: 7, Payload: []byte("y")}}}},
+	&Repropose{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, At: 4, Items: []ReproposedCall{{Session: 5, Number: 6, Count: 7, Payload: []byte("y")}}},
 	&Reproposed{HistoryID: HistoryID{1}, Of: HistoryID{2}, Attempt: 3, At: 4},
 	&RecoveryRound{HistoryID: HistoryID{1}, Round: 2, Reason: Availability, Peek: true, Known: 4, Ended: []uint64{5, 6}},
 	&RecoveryAbort{HistoryID: HistoryID{1}, Round: 2},

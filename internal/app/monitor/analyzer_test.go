@@ -68,7 +68,7 @@ func TestNodeWithSameNameReplacesLostNode(t *testing.T) {
 	expect(t, "events", fx.events())
 	expect(t, "problems", fx.problems(), "warn: "+lost.Label()+" does not respond; its process has exited. It was a member of orders")
 
-	fx.nodes = append(fx.nodes, &testNode{Node: status.Node{ID: peerID("d"), Name: "vm/shop", Started: fx.at}})
+	fx.nodes = append(fx.nodes, &testNode{ID: peerID("d"), Name: "vm/shop", Started: fx.at})
 	fx.after(time.Second)
 	expect(t, "events after the next start", fx.events(), "info: "+fx.nodes[3].Label()+" joined")
 	expect(t, "problems after the next start", fx.problems())

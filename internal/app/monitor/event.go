@@ -125,7 +125,7 @@ func (an *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, on
 	for _, n := range nodes {
 		name := v.nodeName(n.ID, n.Name)
 		all = append(all, finding{
-			Problem: Problem{Kind: kind, Level: diagnose.Info, About: []string{aboutNode(n.ID)}, Text: name + " " + one, Why: reason}, subject: name, plural: many,
+			Kind: kind, Level: diagnose.Info, About: []string{aboutNode(n.ID)}, Text: name + " " + one, Why: reason, subject: name, plural: many,
 		})
 	}
 	for _, f := range fold(all) {
@@ -180,10 +180,9 @@ func (an *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
 		} else if !old.Answered {
 			reason = "the previous leader " + x.previousName + " does not respond: " + old.Problem
 		}
-		changes = append(changes, finding{Problem: Problem{
+		changes = append(changes, finding{
 			Kind: "leader", Level: diagnose.Info, About: []string{aboutGroup(g.ID), aboutNode(x.leader), aboutNode(x.previous)},
-			Text: x.name + " is the new leader of " + v.groupName(g), Why: reason,
-		}, subject: v.groupName(g), plural: "groups have a new leader"})
+			Text: x.name + " is the new leader of " + v.groupName(g), Why: reason, subject: v.groupName(g), plural: "groups have a new leader"})
 	}
 	for _, f := range fold(changes) {
 		an.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why})

@@ -39,7 +39,7 @@ type testNode struct {
 func newFixture(names ...string) *fixture {
 	s := &fixture{at: testStart, every: pollInterval}
 	for _, name := range names {
-		s.nodes = append(s.nodes, &testNode{Node: status.Node{ID: peerID(name), Name: name, Started: testStart.Add(-time.Hour)}})
+		s.nodes = append(s.nodes, &testNode{ID: peerID(name), Name: name, Started: testStart.Add(-time.Hour)})
 	}
 	for i, n := range s.nodes {
 		g := status.Group{ID: orders, Name: "orders", History: "h1", Role: "follower", Online: true, Leader: s.nodes[0].ID, Term: 1, Voters: len(names)}

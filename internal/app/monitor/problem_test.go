@@ -224,7 +224,7 @@ func TestPageObserverIsNotAMember(t *testing.T) {
 	fx := newFixture("db1", "db2", "db3")
 	page := status.Member{ID: peerID("page"), Preference: "Observer", Reachable: true}
 	program := status.Member{ID: peerID("db4"), Name: "db4", Preference: "Observer"}
-	fx.nodes = append(fx.nodes, &testNode{Node: status.Node{ID: program.ID, Name: program.Name}})
+	fx.nodes = append(fx.nodes, &testNode{ID: program.ID, Name: program.Name})
 	for _, n := range fx.nodes[:3] {
 		n.Groups[0].Members = append(n.Groups[0].Members, page, program)
 	}
@@ -315,7 +315,7 @@ func TestAdviceHasRecoveryCommand(t *testing.T) {
 
 // The advice covers all groups, so building it for each group would take quadratic time.
 func TestAdviceIsBuiltOnce(t *testing.T) {
-	v := newView(&State{Groups: []Group{{Group: status.Group{Name: "visits", Code: status.CodeQuorumLost}}}}, nil)
+	v := newView(&State{Groups: []Group{{Name: "visits", Code: status.CodeQuorumLost}}}, nil)
 	var f finding
 	if n := testing.AllocsPerRun(100, func() { v.setCause(&f, status.CodeQuorumLost, "") }); n > 0 {
 		t.Errorf("repeated advice takes %v allocations", n)

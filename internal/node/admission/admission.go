@@ -126,7 +126,7 @@ func (c *Controller) Check(p discovery.PeerInfo, now time.Time) Verdict {
 	c.sweepLocked(now)
 	r := c.peers[p.ID()]
 	if r == nil {
-		r = &record{Verdict: Verdict{Reason: "tickets are being checked"}}
+		r = &record{Reason: "tickets are being checked"}
 		c.peers[p.ID()] = r
 	}
 	r.used, r.peer = true, p

@@ -94,7 +94,7 @@ func TestMeter(t *testing.T) {
 	} {
 		m := meter{inFlight: 1}
 		for _, r := range append(slices.Clone(slow), c.results...) {
-			p := Pass{Call: Call{Timeout: r.timeout}, started: r.started}
+			p := Pass{Timeout: r.timeout, started: r.started}
 			if r.started > 0 {
 				p.before = m.served
 			}
@@ -125,7 +125,7 @@ func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 // The first call after an overload has drained waits for only a part of another call.
 func TestMeterCorrectsLuckyCall(t *testing.T) {
 	m := meter{inFlight: 1, spacing: 100 * ms, fastest: 50 * ms, firstMiss: 1, served: results{last: time.Second}}
-	call := Pass{Call: Call{Timeout: time.Second}, started: 1050 * ms, before: m.served}
+	call := Pass{Timeout: time.Second, started: 1050 * ms, before: m.served}
 	m.miss(call.started, call)
 	for i, want := range []time.Duration{60 * ms, 90 * ms, 100 * ms} {
 		m.serve(1160*ms+time.Duration(i)*120*ms, call, 1)

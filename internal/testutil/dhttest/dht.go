@@ -72,7 +72,7 @@ func (d *DHT) Add(id krpc.ID, handler func(*Node, krpc.Message, netip.AddrPort) 
 		return nil, fmt.Errorf("dhttest: %w", err)
 	}
 	n := &Node{
-		Node:    krpc.Node{ID: id, Addr: addr},
+		ID: id, Addr: addr,
 		d:       d,
 		sock:    sock,
 		terse:   len(d.nodes)%2 == 0,

@@ -69,11 +69,11 @@ func (m *BidV1) ProtoReflect() protoreflect.Message { return infoV1.MessageOf(m)
 func (m *BidV2) ProtoReflect() protoreflect.Message { return infoV2.MessageOf(m) }
 
 func infoOf(t reflect.Type, isV2 bool) *protoimpl.MessageInfo {
-	m := &descriptorpb.DescriptorProto{Name: proto.String("Bid"), OneofDecl: []*descriptorpb.OneofDescriptorProto{{Name: proto.String("side")}}}
+	m := &descriptorpb.DescriptorProto{Name: new("Bid"), OneofDecl: []*descriptorpb.OneofDescriptorProto{{Name: new("side")}}}
 	add := func(name string, number int32, kind descriptorpb.FieldDescriptorProto_Type) *descriptorpb.FieldDescriptorProto {
 		f := &descriptorpb.FieldDescriptorProto{Name: &name, Number: &number, Type: &kind}
 		if kind == descriptorpb.FieldDescriptorProto_TYPE_MESSAGE {
-			f.TypeName = proto.String(".test.Bid")
+			f.TypeName = new(".test.Bid")
 		}
 		m.Field = append(m.Field, f)
 		return f
@@ -90,14 +90,14 @@ func infoOf(t reflect.Type, isV2 bool) *protoimpl.MessageInfo {
 	add("legs", 5, message).Label = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
 	add("memo", 8, descriptorpb.FieldDescriptorProto_TYPE_BYTES)
 	bid := m
-	m = &descriptorpb.DescriptorProto{Name: proto.String("ByVenueEntry"), Options: &descriptorpb.MessageOptions{MapEntry: proto.Bool(true)}}
+	m = &descriptorpb.DescriptorProto{Name: new("ByVenueEntry"), Options: &descriptorpb.MessageOptions{MapEntry: new(true)}}
 	add("key", 1, descriptorpb.FieldDescriptorProto_TYPE_STRING)
 	add("value", 2, message)
 	bid.NestedType, m = append(bid.NestedType, m), bid
 	byVenue := add("by_venue", 7, message)
-	byVenue.Label, byVenue.TypeName = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum(), proto.String(".test.Bid.ByVenueEntry")
-	file, err := protodesc.NewFile(&descriptorpb.FileDescriptorProto{Name: proto.String("bid.proto"), Package: proto.String("test"),
-		Syntax: proto.String("proto3"), MessageType: []*descriptorpb.DescriptorProto{m}}, nil)
+	byVenue.Label, byVenue.TypeName = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum(), new(".test.Bid.ByVenueEntry")
+	file, err := protodesc.NewFile(&descriptorpb.FileDescriptorProto{Name: new("bid.proto"), Package: new("test"),
+		Syntax: new("proto3"), MessageType: []*descriptorpb.DescriptorProto{m}}, nil)
 	if err != nil {
 		panic(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
@@ -81,7 +80,7 @@ func (sub *subscription) refusal(s *Service) Refusal {
 	case sub.syncing:
 		return Refusal{Peer: sub.peer, Detail: "requesting the producer's catalog or item type", Remote: true}
 	case sub.state == subRequesting:
-		return Refusal{Peer: sub.peer, Detail: "waiting for the producer's response", Remote: true, State: backoff.State{Since: sub.stateSince}}
+		return Refusal{Peer: sub.peer, Detail: "waiting for the producer's response", Remote: true, Since: sub.stateSince}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

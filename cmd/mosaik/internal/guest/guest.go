@@ -69,7 +69,7 @@ func Build(s Spec) (*Image, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	out := &Image{Files: image.Files{CommandLine: s.CommandLine}}
+	out := &Image{CommandLine: s.CommandLine}
 	if s.Confined {
 		if image.IgnoresACPI(s.CommandLine) {
 			return nil, errors.New("the command line has acpi=off, which contradicts --acpi confined")

@@ -92,7 +92,7 @@ func dependencies(file string, content []byte) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, field := range strings.Split(string(info), "\x00") {
+	for field := range strings.SplitSeq(string(info), "\x00") {
 		if names, ok := strings.CutPrefix(field, "depends="); ok && names != "" {
 			return strings.Split(names, ","), nil
 		}

@@ -218,13 +218,14 @@ func roundTrip(ms float64) string {
 
 // Groups renders each group with its members.
 func Groups(n status.Network) string {
-	out := heading(n, humanize.Count(len(n.Groups), "group"))
+	var out strings.Builder
+	out.WriteString(heading(n, humanize.Count(len(n.Groups), "group")))
 	for _, g := range n.Groups {
-		out += fmt.Sprintf("\n%s is %s: %s, term %d", g.Label(), state(&g), humanize.Count(g.Applied, "command"), g.Term)
+		fmt.Fprintf(&out, "\n%s is %s: %s, term %d", g.Label(), state(&g), humanize.Count(g.Applied, "command"), g.Term)
 		if g.History != "" {
-			out += ", history " + g.History
+			out.WriteString(", history " + g.History)
 		}
-		out += "\n"
+		out.WriteString("\n")
 		t := table.Table{Indent: "  "}
 		header := []string{"MEMBER", "ROLE", "STATE", "BEHIND", "STORAGE"}
 		if slices.ContainsFunc(g.Members, func(m status.Member) bool { return m.Zone != "" }) {
@@ -258,17 +259,18 @@ func Groups(n status.Network) string {
 		for _, a := range g.Lineage {
 			notes = append(notes, a.String())
 		}
-		out += t.String() + wrap("  ", notes)
+		out.WriteString(t.String() + wrap("  ", notes))
 	}
-	return out
+	return out.String()
 }
 
 // Streams renders each stream with its producers and consumers.
 func Streams(n status.Network) string {
 	streams := summarizeStreams(n.Streams)
-	out := heading(n, humanize.Count(len(streams), "stream"))
+	var out strings.Builder
+	out.WriteString(heading(n, humanize.Count(len(streams), "stream")))
 	for _, s := range streams {
-		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
+		fmt.Fprintf(&out, "\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
 		if len(s.flows) > 0 {
 			t := table.Table{Indent: "  "}
 			row := streamRows(&t, streams)
@@ -277,7 +279,7 @@ func Streams(n status.Network) string {
 				row(truncateLabel(label(n.Nodes, p.from), 30), truncateLabel(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped),
 					humanize.Number(p.replaced()))
 			}
-			out += t.String()
+			out.WriteString(t.String())
 		}
 		var notes []string
 		for _, end := range s.endpoints {
@@ -289,12 +291,12 @@ func Streams(n status.Network) string {
 				notes = append(notes, what+label(n.Nodes, end.Node)+": "+reason)
 			}
 		}
-		out += wrap("  ", notes)
+		out.WriteString(wrap("  ", notes))
 	}
 	if len(backpressureNotes(n)) > 0 {
-		out += paragraph(wrapActions([]string{"-> " + diagnose.For(status.CodeBackpressure).Text(n.Name)}))
+		out.WriteString(paragraph(wrapActions([]string{"-> " + diagnose.For(status.CodeBackpressure).Text(n.Name)})))
 	}
-	return out
+	return out.String()
 }
 
 // backpressureNotes returns a note for each producer that a slow consumer blocks.

@@ -37,16 +37,17 @@ func (t *Table) String() string {
 	}
 	var b strings.Builder
 	for _, row := range t.rows {
-		line := t.Indent
+		var line strings.Builder
+		line.WriteString(t.Indent)
 		for c, cell := range row {
 			pad := strings.Repeat(" ", widths[c]-utf8.RuneCountInString(cell))
 			if alignRight[c] {
-				line += pad + cell + "  "
+				line.WriteString(pad + cell + "  ")
 			} else {
-				line += cell + pad + "  "
+				line.WriteString(cell + pad + "  ")
 			}
 		}
-		b.WriteString(strings.TrimRight(line, " "))
+		b.WriteString(strings.TrimRight(line.String(), " "))
 		b.WriteByte('\n')
 	}
 	return b.String()

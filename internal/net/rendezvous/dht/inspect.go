@@ -102,7 +102,7 @@ func inspectFamily(ctx context.Context, bootstrap bootstrapper, points []rendezv
 			return View{}, fmt.Errorf("%w over %s: the DHT is unreachable, or a firewall blocks UDP", errNoResponse, bootstrap.family.udp)
 		}
 		for _, a := range pick(r.target, seen) {
-			v.Entries = append(v.Entries, Entry{PeerAddr: id.PeerAddr{Addrs: siteOf(a)}, StoredBy: seen[a]})
+			v.Entries = append(v.Entries, Entry{Addrs: siteOf(a), StoredBy: seen[a]})
 		}
 		for _, rec := range c.lookupRelayRecords(ctx, &r, &bootstrap) {
 			count(rec.search)

@@ -61,7 +61,7 @@ const (
 func newSearch(target krpc.ID, allowed func(netip.AddrPort) bool, seeds []netip.AddrPort) *search {
 	s := &search{target: target, allowed: allowed, perIP: make(map[netip.Addr]int)}
 	for _, a := range seeds {
-		s.add(candidate{Node: krpc.Node{Addr: a}, referrer: new(referrer)})
+		s.add(candidate{Addr: a, referrer: new(referrer)})
 	}
 	return s
 }

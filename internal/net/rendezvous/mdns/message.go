@@ -56,7 +56,7 @@ func encodeQuery(tags []string) ([]byte, error) {
 // encodeResponse returns a response with the records in set. A response that names the node also includes its SRV, TXT
 // and address records (RFC 6763, section 12). A TTL of zero withdraws the records.
 func (n *nodeInfo) encodeResponse(tag string, set recordSet, ttl uint32) ([]byte, error) {
-	m := dnsmessage.Message{Header: dnsmessage.Header{Response: true, Authoritative: true}}
+	m := dnsmessage.Message{Response: true, Authoritative: true}
 	var additional recordSet
 	if set&(subtypePTR|servicePTR|instanceSRV) != 0 {
 		additional = instanceSRV | instanceTXT | hostAddrs
