@@ -355,6 +355,7 @@ func TestPopKeepsScalarThatItCannotDecode(t *testing.T) {
 		v := must(collections.NewVec[color](l.Node(0), "v"))
 		must(v.Clear(l.ctx))
 		must(must(collections.NewVec[collections.JSON](l.Node(0), "v")).PushBack(l.ctx, envelopeJSON("\x0d")))
+		time.Sleep(time.Second) // The handles declare their types in the background, which also sends commands.
 		for _, ctx := range []context.Context{l.ctx, collections.WithIdempotencyKey(l.ctx, "k")} {
 			before := v.Version()
 			l.expectRejected(second(v.PopFront(ctx)), "unknown color")
