@@ -10,9 +10,10 @@ trap 'rm -rf "$temporary"' EXIT
 # step TITLE prints a heading with the seconds since the script started.
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
-# run_parts SCRIPT PART... calls the function part_PART for each part. If one is unknown, it prints the usage of the script instead.
+# run_parts SCRIPT PART... calls the function part_PART for each part, also after a failure, and prints the time of each.
+# It fails if a part has failed. If one is unknown, it prints the usage of the script instead.
 run_parts() {
-	local part
+	local part started result results=() status=0
 	for part in "${@:2}"; do
 		if ! declare -F "part_$part" >/dev/null; then
 			sed -n '2,/^set/s/^# \{0,1\}//p' "$1" >&2
@@ -21,9 +22,21 @@ run_parts() {
 	done
 	for part in "${@:2}"; do
 		step "$part"
-		"part_$part"
+		started=$SECONDS result=ok
+		# A part must stop at its first error, but bash ignores set -e in a condition.
+		set +e
+		(
+			set -e
+			"part_$part"
+		)
+		# shellcheck disable=SC2181
+		[ $? = 0 ] || result=FAILED status=1
+		set -e
+		results+=("$part" $((SECONDS - started)) "$result")
 	done
-	step "all parts passed"
+	step results
+	printf '%-10s %5d s  %s\n' "${results[@]}"
+	return $status
 }
 
 # apt_get ARG... runs apt-get. If that fails, it updates the package lists and tries once more.
@@ -48,6 +61,8 @@ check_runtimes() {
 install_tools() {
 	local tool missing=()
 	check_runtimes
+	# The shim of a version manager takes longer to start than Python itself, and the tests start hundreds of interpreters.
+	PATH=$(python3 -c 'import os, sys; print(os.path.dirname(sys.executable))'):$PATH
 	for tool in chromium:chromium curl:curl gcc:gcc ip:iproute2 openssl:openssl \
 		shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
@@ -66,7 +81,7 @@ unpack_server() {
 	local package=$1 directory=$2
 	shift 2
 	if ! type "$@" >/dev/null 2>&1; then
-		(cd "$temporary" && apt_get download "$package" && dpkg-deb -x "$package"_*.deb "$package")
+		[ -d "$temporary/$package" ] || (cd "$temporary" && apt_get download "$package" && dpkg-deb -x "$package"_*.deb "$package")
 		export PATH=$PATH:$temporary/$package/usr/$directory
 	fi
 }
@@ -79,53 +94,12 @@ download_modules() {
 	go mod tidy -diff
 }
 
-unoptimized=(-gcflags='all=-N -l -dwarf=false')
-
-# cross_build OS/ARCH builds the command for another system.
-cross_build() { GOOS=${1%/*} GOARCH=${1#*/} GOGC=400 go build "${unoptimized[@]}" -ldflags=-w -o /dev/null ./cmd/mosaik; }
-
-# cross_check OS/ARCH also vets the code and the tests for that system.
-cross_check() {
-	local go=(env "GOOS=${1%/*}" "GOARCH=${1#*/}" GOGC=400 go)
-	cross_build "$1" && "${go[@]}" vet "${unoptimized[@]}" ./... && "${go[@]}" vet -C e2e "${unoptimized[@]}" ./...
-}
-
-# packages_with PATTERN lists the packages of the main module that have a Go file with a line that matches.
-packages_with() {
-	git grep --untracked -lE "$1" -- '*.go' ':!bench' ':!e2e' ':!tools' | xargs -n1 dirname | sed 's#^#./#' | sort -u
-}
-
-# The simulator's scenarios that also run with fresh seeds.
-random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability|Orchestrator|OrchestratorWithDefaults|OrchestratorWithRecoveries|Liveness)$'
-
-# simulate_fresh COUNT FIRST runs each of these scenarios with COUNT seeds, starting at FIRST.
-simulate_fresh() {
-	go test -count=1 -timeout 0 ./groups/internal/sim -run "$random_scenarios" -sim.seeds="$1" -sim.first="$2"
-}
-
-# source_seed prints a checksum of the Go sources in the working tree. It is the same before and after a commit, and in
-# every clone.
-source_seed() {
-	git grep --untracked -lz '' -- '*.go' | LC_ALL=C sort -z | xargs -0 cat | cksum | cut -d' ' -f1
-}
-
 # compile [FLAG...] PACKAGE... fills the build cache for tests. The compiler is faster with fewer garbage collections, but
 # the tests must not inherit that setting.
 compile() { GOGC=400 go list -test -export -f '{{""}}' "$@" >/dev/null; }
 
-# Only packages that start goroutines or nodes need the race detector. Examples and the command have end-to-end tests.
-packages=$(packages_with '^\s*go [a-z(]|\.Go\(|mosaik-go/mosaik(/testnet)?"' |
-	grep -vE '^./(examples/.*|cmd/mosaik|cmd/mosaik/internal/(.*cmd|subprocess)|internal/arch|groups/internal/(core|sim))$')
-mapfile -t concurrent <<<"$packages"
-
 # The build for the race detector shares nothing with the plain build, so it can skip zstd and the debug information.
 race=(-race -tags "$tags" -gcflags=all=-dwarf=false)
-
-# test_race [FLAG...] runs these packages and the scenarios under the race detector.
-test_race() {
-	race_in . "$@" "${concurrent[@]}"
-	race_in e2e "$@" ./scenarios/...
-}
 
 # race_in MODULE ARG... runs tests under the race detector. They need many times as much CPU time there, so fewer run in
 # parallel; otherwise nodes miss their heartbeats.

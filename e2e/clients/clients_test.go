@@ -37,7 +37,9 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	os.Setenv("PYTHONPATH", dir) // All scripts share one copy of the Python client, so that it is compiled once.
+	// All scripts share one copy of the Python client, so that it is compiled once. Container images often forbid that.
+	os.Setenv("PYTHONPATH", dir)
+	os.Unsetenv("PYTHONDONTWRITEBYTECODE")
 	if err := copyFile("../../web/clients/mosaik.py", dir); err != nil {
 		panic(err)
 	}
@@ -206,7 +208,7 @@ func listenAt(t *testing.T, gateway *mosaik.Network, address string) (*server, s
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &server{Server: http.Server{Handler: web.Handler(gateway), ReadHeaderTimeout: time.Minute}, stopped: make(chan struct{})}
+	s := &server{Handler: web.Handler(gateway), ReadHeaderTimeout: time.Minute, stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
 		s.Serve(l)

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ var (
 	runMix   = flag.String("faultrun.mix", "", "name prefix of the mixes to run (default: the first mix, or all mixes in the long tier)")
 	maxStall = flag.Duration("faultrun.pause", 15*time.Second, "longest time a group may acknowledge no command while a quorum is healthy and connected")
 	runFault = flag.String("faultrun.fault", "", "name prefix of the faults to inject")
-	runSeed  = flag.Uint64("faultrun.seed", 0, "seed for faults and clients (default random)")
+	runSeed  = flag.Uint64("faultrun.seed", 0, "seed for faults and clients (default 1, and random in the long tier)")
 )
 
 // mix is a cluster configuration together with the faults to inject.
@@ -183,10 +182,7 @@ func TestMixes(t *testing.T) {
 			if *runFor == 0 { // runs with an explicit duration do not share the host
 				t.Parallel()
 			}
-			seed := *runSeed
-			if seed == 0 {
-				seed = rand.Uint64()
-			}
+			seed := cmp.Or(*runSeed, tier.Seed())
 			t.Logf("seed %d", seed)
 			switch {
 			case m.settings.Workers:

@@ -23,6 +23,23 @@ func TestWorkflowRunsAllLongParts(t *testing.T) {
 	}
 }
 
+// TestREADMETestsAllPublicPackages checks that the README's test command names each public package.
+func TestREADMETestsAllPublicPackages(t *testing.T) {
+	t.Parallel()
+	patterns := strings.Fields(regexp.MustCompile(`(?m)^go test .*`).FindString(readFile(t, "README.md")))
+	private := regexp.MustCompile(`/(internal|cmd|deploy|examples)(/|$)`) // these have no API for programs
+	for _, p := range listPackages(t) {
+		dir := strings.Replace(p.Path, "github.com/mosaik-go/mosaik", ".", 1)
+		matches := func(pattern string) bool {
+			parent, recursive := strings.CutSuffix(pattern, "...")
+			return pattern == dir || (recursive && strings.HasPrefix(dir+"/", parent))
+		}
+		if !private.MatchString(dir) && !slices.ContainsFunc(patterns, matches) {
+			t.Errorf("the README's test command omits %s", dir)
+		}
+	}
+}
+
 // TestLayerDiagramNamesExistingPackages checks the package names in docs/pictures/layers.svg.
 func TestLayerDiagramNamesExistingPackages(t *testing.T) {
 	t.Parallel()

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/slowdisk"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 const ms = time.Millisecond
@@ -41,7 +42,7 @@ func simulate(t *testing.T, name string, f func(*testing.T, *lab)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
-			l := &lab{ctx: ctx, Fabric: simnet.New(simnet.Options{Seed: rand.Uint64(), Link: simnet.Link{Delay: ms, Jitter: ms / 2}})}
+			l := &lab{ctx: ctx, Fabric: simnet.New(simnet.Options{Seed: tier.Seed(), Link: simnet.Link{Delay: ms, Jitter: ms / 2}})}
 			defer func() {
 				cancel()
 				for len(l.running) > 0 {

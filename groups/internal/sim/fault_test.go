@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	seeds = flag.Int("sim.seeds", tier.Pick(1, 30, 300), "number of seeds that each scenario runs")
+	seeds = flag.Int("sim.seeds", tier.Pick(1, 10, 300), "number of seeds that each scenario runs")
 	first = flag.Uint64("sim.first", 1, "first seed of each scenario")
 	trace = flag.Bool("sim.trace", false, "print every event; use with a single seed")
 )

@@ -6,6 +6,7 @@ package tier
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"runtime/debug"
@@ -62,15 +63,19 @@ func Pick[T any](standard, ci, long T) T {
 	return [...]T{Default: standard, CI: ci, Long: long}[Current()]
 }
 
-// RelaxGC trades memory for about a third of the CPU time of tests that create much short-lived garbage. Call it from
-// TestMain. It has no effect if GOGC is set, on benchmarks, and where tests need much memory: in the later tiers and under
-// the race detector.
+// Seed returns the seed for a randomized test. It is random only in the long tier, so that the result of the other tiers
+// depends only on the source code.
+func Seed() uint64 { return Pick(1, 1, rand.Uint64()) }
+
+// RelaxGC trades memory for up to a third of the CPU time of tests that create much short-lived garbage. Call it from
+// TestMain. The later tiers need more memory, so they get less or none of that. It has no effect if GOGC is set, on
+// benchmarks, and under the race detector.
 func RelaxGC() {
 	flag.Parse()
 	info, ok := debug.ReadBuildInfo()
 	race := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-	if Current() == Default && !race && os.Getenv("GOGC") == "" && flag.Lookup("test.bench").Value.String() == "" {
-		debug.SetGCPercent(400)
+	if !race && os.Getenv("GOGC") == "" && flag.Lookup("test.bench").Value.String() == "" {
+		debug.SetGCPercent(Pick(400, 200, 100))
 	}
 }
 
