@@ -6,10 +6,10 @@ go 1.27.0
 
 require (
 	github.com/insomniacslk/dhcp v0.0.0-20260901064844-234b97448fae
-	github.com/josharian/native v1.1.0
-	github.com/mdlayher/packet v1.1.2
-	github.com/mdlayher/socket v0.5.0
-	github.com/pierrec/lz4/v4 v4.1.14
+	github.com/josharian/native v1.2.0
+	github.com/mdlayher/packet v1.2.0
+	github.com/mdlayher/socket v0.8.0
+	github.com/pierrec/lz4/v4 v4.2.1
 	github.com/u-root/uio v0.0.0-20230220225925-ffce2a382923
 	golang.org/x/net v0.65.0
 	golang.org/x/sync v0.25.0
