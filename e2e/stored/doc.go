@@ -19,6 +19,7 @@
 //	v0.8-guard    186397b8  7        a format guard that no snapshot has replaced yet
 //	v0.9          b62b59ad  7, 8     digests of steps, updates of ephemeral entries
 //	v0.14         d4eec7ce  6        a declined write for an item, a write for a batch; see testdata/writers
+//	v0.15         1fc64b2f  8, 9     values above 1 MiB, both JSON rules, a marked json.RawMessage; see testdata/writers
 //
 // The archive v0.14-windows-1252 has a map whose network, name and secret were given in Windows-1252; see testdata/writers.
 // The archives that end in "-backups" have backups by the same commits instead of nodes.

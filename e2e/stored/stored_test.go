@@ -35,6 +35,7 @@ var archives = map[string]map[string]opener{
 	"v0.8":  format7,
 	"v0.9":  format8,
 	"v0.14": {"declined": declinedWrites},
+	"v0.15": format9,
 }
 
 // readTexts returns the contents of an archive's sections by name, as the release has printed them.
