@@ -100,14 +100,21 @@ func (n *node) stop() {
 }
 
 // ask runs a command that must succeed, and returns its result.
-func ask[T any](n *node, command string) (result T) {
+func ask[T any](n *node, command string) T {
 	n.c.t.Helper()
 	line := n.Ask(command)
-	text, ok := strings.CutPrefix(line, "ok ")
-	if !ok || json.Unmarshal([]byte(text), &result) != nil {
+	result, ok := parseResult[T](line)
+	if !ok {
 		n.c.t.Fatalf("%s: %s: %s", n.name, command, line)
 	}
 	return result
+}
+
+// parseResult returns the result in the output of a command, and whether the command has succeeded.
+func parseResult[T any](line string) (result T, ok bool) {
+	text, ok := strings.CutPrefix(line, "ok ")
+	ok = ok && json.Unmarshal([]byte(text), &result) == nil
+	return result, ok
 }
 
 // retry repeats a command until it succeeds.

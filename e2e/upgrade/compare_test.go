@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
 )
 
-var buildCommand = sync.OnceValue(func() error { return build.Programs(filepath.Join(binDir, "mosaik"), nil, "./cmd/mosaik") })
+var buildCommand = sync.OnceValue(func() error { return buildProgram(filepath.Join(build.Root(), "cmd", "mosaik"), "mosaik") })
 
 // compareStates checks that "mosaik compare" finds no difference.
 func (c *cluster) compareStates() {

@@ -14,8 +14,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// TestRollOutUnderLoad replaces six nodes one at a time while they use a group, a map, jobs, a log, a stream and a function. The
-// caller and both handlers are behind symmetric NATs, so the servers relay their calls and items. No call may fail.
+// TestRollOutUnderLoad replaces six nodes one at a time while they use a group, a map, jobs, a log, a stream and a
+// function. Some values, items and jobs have 4 MiB. One server is rolled back halfway, and is upgraded again. The
+// caller and both handlers are behind symmetric NATs, so the servers relay their calls and items. No call may fail, and
+// each server must have every acknowledged write.
 func TestRollOutUnderLoad(t *testing.T) {
 	needPrograms(t, previousRelease)
 	roles := []string{"server", "server", "server", "handler", "caller", "handler"}
@@ -24,10 +26,7 @@ func TestRollOutUnderLoad(t *testing.T) {
 	var nodes []*node
 	for i, role := range roles {
 		n := c.newNode(fmt.Sprint(role, i), role == "server", "-role", role)
-		n.host, n.env = i, []string{
-			"MOSAIK_REACH=internet", "MOSAIK_SECRET=the secret of this network", "MOSAIK_REGISTRY=" + filepath.Join(c.dir, fmt.Sprint("registry", i)),
-			"MOSAIK_PEERS=" + strings.Join([]string{c.hosts.Addr(0), c.hosts.Addr(1), c.hosts.Addr(2)}, ","),
-		}
+		n.moveToHost(i)
 		n.start(previousRelease)
 		nodes = append(nodes, n)
 	}
@@ -54,6 +53,11 @@ func TestRollOutUnderLoad(t *testing.T) {
 					return fmt.Errorf("no progress of %s: %v", kind, now)
 				}
 			}
+			for _, kind := range []string{"large-map", "large-jobs", "large-log"} {
+				if now[kind] == before[kind] {
+					return fmt.Errorf("no progress of %s: %v", kind, now)
+				}
+			}
 			if relayed := ask[int](caller, "relayed"); relayed < 2 {
 				return fmt.Errorf("the caller has %d relayed peers", relayed)
 			}
@@ -64,7 +68,15 @@ func TestRollOutUnderLoad(t *testing.T) {
 	for _, n := range nodes {
 		ask[any](n, "load")
 	}
-	for _, i := range []int{0, 3, 1, 4, 2, 5} {
+	for _, step := range []struct {
+		node int
+		to   release
+	}{
+		{0, currentRelease}, {3, currentRelease}, {1, currentRelease}, {4, currentRelease},
+		{0, previousRelease},
+		{2, currentRelease}, {0, currentRelease}, {5, currentRelease},
+	} {
+		i := step.node
 		awaitProgress()
 		nodes[i].stop()
 		if roles[i] == "handler" {
@@ -72,7 +84,7 @@ func TestRollOutUnderLoad(t *testing.T) {
 			last := strings.Fields(journal[strings.LastIndex(journal, "sending-"+nodes[i].name):])[1]
 			c.awaitLine(c.journal(), "item-"+nodes[i].name+" "+last)
 		}
-		nodes[i].start(currentRelease)
+		nodes[i].start(step.to)
 		settle()
 		ask[any](nodes[i], "load")
 	}
@@ -86,17 +98,28 @@ func TestRollOutUnderLoad(t *testing.T) {
 		t.Error(c.failures())
 	}
 	t.Log(acknowledged)
-	c.await(func() error {
-		stored := ask[map[string]int](c.servers[0], "totals")
-		want := maps.Clone(stored)
-		for kind := range want {
-			want[kind] = acknowledged[kind]
-		}
-		if !maps.Equal(stored, want) {
-			return fmt.Errorf("stored %v, but acknowledged %v", stored, want)
-		}
-		return nil
-	})
+	want := make(map[string]int)
+	for _, kind := range []string{"group", "map", "jobs", "log", "large-map", "large-jobs", "large-log"} {
+		want[kind] = acknowledged[kind]
+	}
+	for _, n := range c.servers {
+		c.await(func() error {
+			if stored := ask[map[string]int](n, "totals"); !maps.Equal(stored, want) {
+				return fmt.Errorf("%s has stored %v, want %v", n.name, stored, want)
+			}
+			return nil
+		})
+	}
+}
+
+// moveToHost makes the node run on a host with its own registry. It finds its peers through the first three hosts.
+func (n *node) moveToHost(i int) {
+	c := n.c
+	n.host, n.env = i, []string{
+		"MOSAIK_REACH=internet", "MOSAIK_SECRET=the secret of this network",
+		"MOSAIK_REGISTRY=" + filepath.Join(c.dir, fmt.Sprint("registry", i)),
+		"MOSAIK_PEERS=" + strings.Join([]string{c.hosts.Addr(0), c.hosts.Addr(1), c.hosts.Addr(2)}, ","),
+	}
 }
 
 // newHosts returns n hosts, of which some are behind symmetric NATs.

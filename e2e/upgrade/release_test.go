@@ -23,8 +23,8 @@ import (
 type release string
 
 const (
-	refusedRelease  release = "32c07b35" // v0.12, the last release without a protocol version in common
-	previousRelease release = "d4eec7ce" // v0.14
+	refusedRelease  release = "d4eec7ce" // v0.14, the last release without a protocol version in common
+	previousRelease release = "1fc64b2f" // v0.15
 	currentRelease  release = "current"
 )
 
@@ -69,9 +69,12 @@ func runIn(dir string, args ...string) error {
 	return nil
 }
 
-func buildServer(dir string, r release) error {
-	return runIn(dir, "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", filepath.Join(binDir, string(r)))
+// buildProgram builds the program in dir into binDir. The tag avoids compiling a library in C.
+func buildProgram(dir, name string) error {
+	return runIn(dir, "go", "build", "-buildvcs=false", "-tags=pebblegozstd", "-ldflags=-w", "-o", filepath.Join(binDir, name))
 }
+
+func buildServer(dir string, r release) error { return buildProgram(dir, string(r)) }
 
 // buildRelease extracts a release from the git history, and builds a copy of testdata/server in it.
 func buildRelease(r release) error {

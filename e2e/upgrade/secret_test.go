@@ -16,7 +16,6 @@ func TestAddSecret(t *testing.T) {
 		ask[any](n, fmt.Sprint("Enqueue job", written))
 		written++
 	}
-	write(c.servers[0]) // In v0.14, the first job of a queue needs all members.
 	const secret = "MOSAIK_SECRET=the secret of this network"
 	for _, env := range [][]string{{secret, "MOSAIK_SECRET_OPTIONAL=on"}, {secret}} {
 		for i, n := range c.servers {

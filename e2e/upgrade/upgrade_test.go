@@ -106,39 +106,3 @@ func TestRollback(t *testing.T) {
 		})
 	}
 }
-
-// TestEarlierReleaseIsRefused starts an empty node, which could bootstrap alone, beside a release that it cannot talk to. It then
-// follows the advice of that node.
-func TestEarlierReleaseIsRefused(t *testing.T) {
-	c := newCluster(t, refusedRelease)
-	keys := []string{"a", "b", "c"}
-	for i, n := range c.servers {
-		n.retry([]string{"push ", "Enqueue ", "push "}[i] + keys[i])
-	}
-	history := c.servers[0].status().History
-
-	empty := c.start(currentRelease, "empty", true, "-expect=1")
-	for range 3 { // Together, the writes wait longer than a node remembers a peer that does not return.
-		line := empty.Ask("push refused")
-		if !strings.HasPrefix(line, "error ") || !strings.Contains(line, "a release before v0.13") || !strings.Contains(line, "stop all nodes") {
-			t.Fatalf("a write beside the earlier release: %s", line)
-		}
-	}
-	if st := empty.status(); st.Online || st.History != "" {
-		t.Fatalf("the node has bootstrapped a queue: %+v", st)
-	}
-
-	for _, n := range append(c.servers, empty) {
-		n.stop()
-	}
-	for _, n := range c.servers {
-		n.start(currentRelease)
-	}
-	c.awaitHealthy()
-	for _, n := range c.servers {
-		expectKeys(t, n, keys)
-	}
-	if st := c.servers[0].status(); st.History != history {
-		t.Errorf("the history has changed from %s to %s", history, st.History)
-	}
-}

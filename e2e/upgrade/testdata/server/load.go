@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +23,7 @@ var role = flag.String("role", "", "part in the load: server, handler or caller"
 
 type sum struct{ n int }
 
-// addition has the kinds of fields that the releases describe differently.
+// addition has opaque fields, on whose descriptions the releases must agree.
 type addition struct {
 	Amount amount
 	At     *timestamppb.Timestamp
@@ -94,11 +95,12 @@ func openLoad(net *mosaik.Network, s *server, opts []groups.Option) (*load, erro
 	})
 	counts := collections.DefineMap[string, int]("counts", collections.WithGroup(opts...))
 	events := collections.DefineLog[int]("events", collections.WithGroup(opts...))
+	large := defineLarge(opts)
 	switch *role {
 	case "server":
-		return l, l.openServer(counts, events)
+		return l, l.openServer(counts, events, large)
 	case "caller":
-		return l, l.openCaller(counts, events)
+		return l, l.openCaller(counts, events, large)
 	default:
 		return l, l.openHandler()
 	}
@@ -117,11 +119,15 @@ func (l *load) fail(kind string, cause any) {
 }
 
 func (l *load) repeat(kind string, call func(context.Context) error) {
+	interval := 5 * time.Millisecond
+	if strings.HasPrefix(kind, "large-") {
+		interval = 2 * time.Second
+	}
 	for {
 		select {
 		case <-l.paused:
 			return
-		case <-time.After(5 * time.Millisecond):
+		case <-time.After(interval):
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		if err := call(ctx); err != nil {
@@ -134,15 +140,19 @@ func (l *load) repeat(kind string, call func(context.Context) error) {
 }
 
 // openServer replicates the data, adds to a group, and counts each job with a step.
-func (l *load) openServer(countsDef collections.MapDef[string, int], eventsDef collections.LogDef[int]) error {
+func (l *load) openServer(countsDef collections.MapDef[string, int], eventsDef collections.LogDef[int], largeDef largeDef) error {
 	counts, err1 := countsDef.Writer(l.net)
 	events, err2 := eventsDef.Writer(l.net)
 	group, err3 := groups.Join(l.net, groups.KeyFrom("sum"), func() *sum { return new(sum) }, groups.ExpectMembers(*expect))
-	if err := errors.Join(err1, err2, err3); err != nil {
+	large, err4 := largeDef.open(l.net)
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return err
 	}
 	l.ready = append(l.ready, func(context.Context) error {
-		for _, g := range []groups.Status{group.Status(), counts.Status().Group, events.Status().Group, l.queue.Status().Group} {
+		for _, g := range []groups.Status{
+			group.Status(), counts.Status().Group, events.Status().Group, l.queue.Status().Group,
+			large.values.Status().Group, large.items.Status().Group,
+		} {
 			if !g.Ready || g.Voters < *expect {
 				return fmt.Errorf("a group is not ready: %v", g)
 			}
@@ -155,14 +165,26 @@ func (l *load) openServer(countsDef collections.MapDef[string, int], eventsDef c
 	}
 	l.totals = func(ctx context.Context) (map[string]int, error) {
 		total, err := group.Query(ctx, struct{}{}, groups.Strong)
-		err = errors.Join(err, counts.Strong(ctx), events.Strong(ctx))
+		values, items, largeErr := large.keys(ctx)
+		err = errors.Join(err, largeErr, counts.Strong(ctx), events.Strong(ctx))
 		added, _ := counts.Get("map")
 		jobs, _ := counts.Get("jobs")
-		return map[string]int{"group": total.Value, "map": added, "jobs": jobs, "log": events.Len()}, err
+		largeJobs, _ := counts.Get("large-jobs")
+		return map[string]int{
+			"group": total.Value, "map": added, "jobs": jobs, "log": events.Len(),
+			"large-map": len(values), "large-jobs": largeJobs, "large-log": len(items),
+		}, err
 	}
 	l.workers.Go(func() {
-		err := l.queue.RunPool(l.workCtx, collections.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, _ *job) error {
-			_, err := counts.Add(collections.Step(ctx, "count"), "jobs", 1)
+		err := l.queue.RunPool(l.workCtx, collections.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, j *job) error {
+			kind := "jobs"
+			if value := j.Entry().Value; value != "" {
+				kind = "large-jobs"
+				if _, err := keyOfLarge(value); err != nil {
+					l.fail(kind, err)
+				}
+			}
+			_, err := counts.Add(collections.Step(ctx, "count"), kind, 1)
 			return err
 		})
 		if err != nil && !errors.Is(err, mosaik.ErrClosed) && l.workCtx.Err() == nil {
@@ -186,8 +208,10 @@ func (l *load) openHandler() error {
 	return errors.Join(err1, err2)
 }
 
+func uniqueKey() string { return fmt.Sprint(time.Now().UnixNano()) }
+
 // openCaller writes to the collections, calls the function, and checks that the items of each process are consecutive.
-func (l *load) openCaller(countsDef collections.MapDef[string, int], eventsDef collections.LogDef[int]) error {
+func (l *load) openCaller(countsDef collections.MapDef[string, int], eventsDef collections.LogDef[int], largeDef largeDef) error {
 	counts, err1 := countsDef.Client(l.net)
 	events, err2 := eventsDef.Client(l.net)
 	double, err3 := functions.NewCaller[int, int](l.net, "double")
@@ -196,14 +220,30 @@ func (l *load) openCaller(countsDef collections.MapDef[string, int], eventsDef c
 			l.fail("stream", g)
 		}
 	}))
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	largeValues, err5 := largeDef.values.Client(l.net)
+	largeItems, err6 := largeDef.items.Client(l.net)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
 		return err
 	}
 	l.ready = append(l.ready, func(ctx context.Context) error { return double.When().Available(ctx, 2) })
 	l.calls["map"] = func(ctx context.Context) error { _, err := counts.Add(ctx, "map", 1); return err }
 	l.calls["log"] = func(ctx context.Context) error { _, err := events.Append(ctx, 1); return err }
 	l.calls["jobs"] = func(ctx context.Context) error {
-		_, err := l.queue.Enqueue(ctx, jobSpec{Key: fmt.Sprint(time.Now().UnixNano())})
+		_, err := l.queue.Enqueue(ctx, jobSpec{Key: uniqueKey()})
+		return err
+	}
+	l.calls["large-map"] = func(ctx context.Context) error {
+		key := uniqueKey()
+		_, err := largeValues.Put(ctx, key, largeValue(key))
+		return err
+	}
+	l.calls["large-log"] = func(ctx context.Context) error {
+		_, err := largeItems.Append(ctx, largeValue(uniqueKey()))
+		return err
+	}
+	l.calls["large-jobs"] = func(ctx context.Context) error {
+		key := "large" + uniqueKey()
+		_, err := l.queue.Enqueue(ctx, jobSpec{Key: key, Value: largeValue(key)})
 		return err
 	}
 	l.calls["call"] = func(ctx context.Context) error {

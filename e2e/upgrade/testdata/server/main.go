@@ -29,10 +29,15 @@ var (
 	journal = flag.String("journal", "", "file to which handlers append their progress")
 	expect  = flag.Int("expect", 3, "number of members that bootstrap a collection")
 	compact = flag.Bool("compact", false, "compact the log early")
+	merge   = flag.Bool("merge", false, "merge histories with writes automatically")
+	follow  = flag.Bool("follow", false, "leave the leadership to other members")
 )
 
 // lease is the duration of a job's lease.
 const lease = 3 * time.Second
+
+// maxEntries limits the logs with -compact.
+const maxEntries = 40
 
 type job = collections.Job[int, string, string]
 
@@ -40,7 +45,8 @@ type server struct {
 	queue   *collections.PriorityQueue[int, string, string]
 	lock    *collections.Lock
 	journal *os.File
-	load    *load // nil without -role
+	load    *load             // nil without -role
+	large   *largeCollections // nil without -large
 
 	workCtx context.Context // canceled when stdin is closed
 	workers sync.WaitGroup
@@ -127,7 +133,13 @@ func run() error {
 
 	group := []groups.Option{groups.ExpectMembers(*expect)}
 	if *compact {
-		group = append(group, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 40}))
+		group = append(group, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: maxEntries}))
+	}
+	if *merge {
+		group = append(group, groups.MergeRepropose())
+	}
+	if *follow {
+		group = append(group, groups.WithPreference(groups.Reluctant))
 	}
 	s := new(server)
 	if s.journal, err = os.OpenFile(*journal, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
@@ -139,6 +151,11 @@ func run() error {
 	}
 	if s.lock, err = collections.NewLock(net, "lock", collections.WithGroup(group...)); err != nil {
 		return err
+	}
+	if *opensLarge {
+		if s.large, err = defineLarge(group).open(net); err != nil {
+			return err
+		}
 	}
 	workCtx, stop := context.WithCancel(context.Background())
 	s.workCtx = workCtx
