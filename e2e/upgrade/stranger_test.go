@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// TestLoneNodeArrives lets a node on disk run alone with more commands than the service, and then connects it. The service wins,
-// and the merge keeps all entries.
+// TestLoneNodeArrives lets a node on disk run alone with more commands than the service, and then connects it. Both
+// ask for automatic merges. The service wins, and the merge keeps all entries.
 func TestLoneNodeArrives(t *testing.T) {
 	for _, tc := range []struct{ service, lone release }{
 		{currentRelease, currentRelease}, {previousRelease, currentRelease}, {currentRelease, previousRelease},
 	} {
 		t.Run(fmt.Sprintf("service %s, lone node %s", tc.service, tc.lone), func(t *testing.T) {
 			needPrograms(t, previousRelease)
-			c := newCluster(t, tc.service)
+			c := newCluster(t, tc.service, "-merge")
 			want := []string{"order"}
 			c.servers[0].retry("push order")
 			ofService := c.servers[0].status().History
