@@ -3,6 +3,7 @@ package functions_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -54,6 +55,18 @@ func TestJSONTagInResponse(t *testing.T) {
 			_, err := call(t, time.Minute, caller[flight, flight](t, net.Node(i), "wrong"), want)
 			if e, ok := errors.AsType[*functions.Error](err); !ok || e.Code != functions.Internal {
 				t.Errorf("node %d: a response that does not fit yields %v", i, err)
+			}
+		}
+	})
+}
+
+func TestOversizedJSONResponse(t *testing.T) {
+	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
+		serveJSON(t, net.Node(0), "f", func(string) string { return `"` + strings.Repeat("x", 5<<20) + `"` })
+		for i := range 2 {
+			_, err := call(t, time.Minute, caller[string, string](t, net.Node(i), "f"), "")
+			if e, ok := errors.AsType[*functions.Error](err); !ok || e.Code != functions.ResourceExhausted {
+				t.Errorf("node %d: got %v, want ResourceExhausted", i, err)
 			}
 		}
 	})
