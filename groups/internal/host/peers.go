@@ -122,6 +122,21 @@ func (g *Group) isDenied(peer id.PeerID) bool {
 	})
 }
 
+// RefusedMember describes a member whose release has no protocol version in common with this node, or returns an empty
+// string. It is safe for concurrent use.
+func (g *Group) RefusedMember() string {
+	s := g.State()
+	mismatches, _ := g.svc.missingPeers()
+	for _, x := range mismatches {
+		isMember := slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Peer == x.Peer })
+		upgraded := slices.ContainsFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == x.Peer })
+		if x.Release != "" && isMember && !upgraded {
+			return g.svc.node.Names.Describe(x.Peer)
+		}
+	}
+	return ""
+}
+
 // discardObsolete drops the queued messages if the status, which may be nil, starts a new term. Entries and calls are
 // sent again in that term, and on a slow link their old copies would delay them by minutes.
 func (l *loop) discardObsolete(s *core.Status) {
