@@ -43,6 +43,14 @@ func TestSecondSecret(t *testing.T) {
 	}
 }
 
+// v0.15 skips one number before the fields of an echo.
+func TestEchoBytes(t *testing.T) {
+	t.Parallel()
+	if got := (echoFrame{response: true, sentAt: 7}).append(nil); string(got) != "\x01\x00\x01\x07" {
+		t.Errorf("the frame is %x", got)
+	}
+}
+
 // A ping may be empty, and pings from later releases may have trailing data.
 func TestPings(t *testing.T) {
 	t.Parallel()

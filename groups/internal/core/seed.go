@@ -99,14 +99,13 @@ func (s *seeder) ready() bool {
 }
 
 // SeedState returns the engine's part of the snapshot that Output.Seed requests. source identifies the initial state,
-// and user and at are the index and time of its last command. types are the initial command types, and may be empty.
-func SeedState(state []byte, source id.ID, user Index, at clock.Time, types wire.Types) ([]byte, error) {
+// and user and at are the index and time of its last command.
+func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, error) {
 	s, err := DecodeState(state)
 	if err != nil {
 		return nil, err
 	}
 	s.UserIndex, s.Time = user, at
-	s.Policy.Types = types
 	s.Ancestry.Parents = []wire.Parent{{
 		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm,
 		Commands: user, Reason: wire.Restored,

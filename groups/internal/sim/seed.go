@@ -43,7 +43,7 @@ func (n *Node) writeSeed(m *core.Marker) {
 					e := b.Log[len(b.Log)-1]
 					last = e.Index + core.Index(len(commands(e.Cmd))) - 1
 				}
-				state, err := core.SeedState(m.State, b.ID, last, b.time(), "")
+				state, err := core.SeedState(m.State, b.ID, last, b.time())
 				if err != nil {
 					panic(err)
 				}

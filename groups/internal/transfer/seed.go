@@ -21,7 +21,6 @@ type InitialState struct {
 	Index core.Index
 	Time  time.Time        // time of the last command
 	Now   func() time.Time // returns the current time of the source group; nil if unknown
-	Types wire.Types       // initial command types; if empty, the first leader chooses them
 }
 
 // Backup is the name in the store of a backup that the group will start from. Snapshots have higher names.
@@ -92,7 +91,7 @@ func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) 
 		return nil, nil, err
 	}
 	defer s.ReleaseView(from.View)
-	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.FromTime(from.Time), from.Types); err != nil {
+	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.FromTime(from.Time)); err != nil {
 		return nil, nil, err
 	}
 	_, err = s.write(ctx, x, &core.Marker{ID: m.ID, Index: m.Index, Chunk: m.Chunk, State: state, Trial: m.Trial}, from.View)

@@ -21,8 +21,8 @@ import (
 // The list may end with [LargeValues], which is not a type.
 type Types string
 
-// LargeValues is a mark that a member of v0.15 requests before it submits a value above 1 MiB to a collection. It has no other
-// effect, but logs and snapshots have stored it.
+// LargeValues is a mark that a member of v0.15 requests before it submits a value above 1 MiB to a collection. A leader of that
+// release merges a marked history only into a marked one. Logs and snapshots have stored the mark.
 const LargeValues = "values_above_1MiB"
 
 // Limits of a list of types.
