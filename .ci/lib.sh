@@ -62,7 +62,12 @@ install_tools() {
 	local tool missing=()
 	check_runtimes
 	# The shim of a version manager takes longer to start than Python itself, and the tests start hundreds of interpreters.
-	PATH=$(python3 -c 'import os, sys; print(os.path.dirname(sys.executable))'):$PATH
+	if [ ! -d "$temporary/python" ]; then
+		mkdir "$temporary/python"
+		printf '#!/bin/sh\nexec %q "$@"\n' "$(python3 -c 'import sys; print(sys.executable)')" >"$temporary/python/python3"
+		chmod +x "$temporary/python/python3"
+	fi
+	PATH=$temporary/python:$PATH
 	for tool in chromium:chromium curl:curl gcc:gcc ip:iproute2 openssl:openssl \
 		shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")

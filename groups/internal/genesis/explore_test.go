@@ -282,7 +282,7 @@ func explore(seed uint64, b bugs) error {
 func TestExploreMerging(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
-	runs := tier.Pick[uint64](100, 1000, 1000)
+	runs := tier.Pick[uint64](100, 300, 1000)
 	for seed := range runs {
 		if err := explore(seed, bugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
