@@ -30,7 +30,10 @@ func (p process) exited() bool {
 		return true
 	}
 	exited, startTime, err := inspect(p.PID)
-	return err == nil && (exited || p.pidReused(startTime))
+	if err != nil {
+		return pidIsFree(p.PID) // The parent may have reaped the process since the first check.
+	}
+	return exited || p.pidReused(startTime)
 }
 
 // pidReused reports whether the process that now has the pid, and has the given start time, is known to be another process.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +24,28 @@ func TestForeignProcFS(t *testing.T) {
 	}
 	if got := child.Expect("^namespace ?(.*)$")[1]; got != "" {
 		t.Errorf("the process can be judged in the namespace %q", got)
+	}
+}
+
+// A process that has exited does not count as running again while its parent reaps it.
+func TestExitIsPermanent(t *testing.T) {
+	t.Parallel()
+	for range 300 {
+		cmd := exec.Command(tier.Tool(t, "true"))
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		p := process{PID: cmd.Process.Pid, Namespace: thisProcess().Namespace}
+		for !p.exited() {
+			runtime.Gosched()
+		}
+		reaped := make(chan error, 1)
+		go func() { reaped <- cmd.Wait() }()
+		for len(reaped) == 0 {
+			if !p.exited() {
+				t.Fatal("the process counts as running again")
+			}
+		}
 	}
 }
 
