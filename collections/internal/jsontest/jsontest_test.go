@@ -248,7 +248,10 @@ func TestCollectionWithDescribedJSON(t *testing.T) {
 		Name  string `json:"name"`
 	}
 	simulate(t, "", func(t *testing.T, ctx context.Context, net *testnet.Sim) {
-		stored := script(clientopt.WithDescribedJSON(ctx), net, orderJSON)
+		// As in an import, a client creates the values. The replica has no types, so it declares none.
+		must(collections.NewMap[collections.JSON, collections.JSON](net.Node(0), "m", collections.Voter()))
+		must(must(collections.NewMapClient[string, any](net.Node(0), "m")).Put(clientopt.WithDescribedJSON(ctx), "k", nil))
+		stored := script(ctx, net, orderJSON)
 		for i, opts := range [][]collections.Option{nil, {collections.JSONValues()}} {
 			m, client := must(collections.NewMap[string, order](net.Node(1), "m", opts...)), must(collections.NewMapClient[string, order](net.Node(2), "m", opts...))
 			_, writeErr := m.Put(ctx, "k", someOrder)
