@@ -275,3 +275,11 @@ func (gs *groupStore) delete() {
 		gs.logger.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
 	}
 }
+
+// storeDir returns the directory that the command "mosaik store" takes for a store, or an empty string if it is unknown.
+func storeDir(store logstore.Store) string {
+	if s, ok := store.(interface{ Dir() string }); ok {
+		return s.Dir()
+	}
+	return ""
+}

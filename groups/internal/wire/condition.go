@@ -82,3 +82,8 @@ func (c Condition) Voters() int { return int(c >> votersShift) }
 // Flags continues [Condition] with 64 further bits. Receivers ignore unknown bits. A peer of v0.15 neither sends nor
 // receives any, so a flag that is not set must mean what that release does.
 type Flags uint64
+
+const (
+	BootstrapOrdered Flags = 1 << iota // the sender is unjoined, and an operator has declared the absent hosts lost
+	HadVoters                          // the sender's history has had several voters at once
+)
