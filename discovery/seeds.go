@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
@@ -16,61 +17,63 @@ func (na nodeAgent) Seeds() (out agent.Seeds) {
 		entry, known := catalog.Get(p)
 		return p == na.self || na.host.Connected(p) || (known && len(entry.Groups()) == 0)
 	}
+	listed, includesSelf, pool := 0, false, ""
+	add := func(s agent.Seed) {
+		listed++
+		includesSelf = includesSelf || s.ID == na.self || s.ID.IsZero()
+		// One host may be listed twice, such as by name and by address.
+		isSame := func(o agent.Seed) bool { return o.ID == s.ID && (!s.ID.IsZero() || o.Address == s.Address) }
+		if s.ID != na.self && !slices.ContainsFunc(out.Hosts, isSame) {
+			out.Hosts = append(out.Hosts, s)
+		}
+	}
 	ns := na.neighbors
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	for _, a := range ns.addresses.All() {
-		out.Configured = true
-		silent, pooled := a.SilentHosts(reached)
-		switch {
-		case !pooled:
-			out.Silent += silent
-		case silent > out.Pooled:
-			out.Pool, out.Pooled = a.Raw, silent
+		hosts := a.Hosts()
+		if transport.IsService(a.Raw) || leadsToSeveralNodes(hosts) {
+			pool = a.Raw
 		}
-		for _, t := range a.Targets {
-			if !t.Peer.IsZero() && t.Peer != na.self {
-				out.Peers = append(out.Peers, t.Peer)
+		for _, t := range hosts {
+			s := agent.Seed{Name: a.Raw, Address: a.Raw, ID: cmp.Or(t.Rejected, t.Peer), Silent: t.Checked.IsZero() && !reached(t.Peer)}
+			if len(t.Addrs) > 0 {
+				s.Address = t.Addrs[0]
 			}
+			if len(hosts) > 1 {
+				s.Name += " at " + s.Address
+			}
+			add(s)
 		}
 	}
 	for _, k := range ns.contacts.All() {
-		if k.Reason() != overlay.Bootstrap.String() {
-			continue
-		}
-		out.Configured, out.Peers = true, append(out.Peers, k.Addr.ID)
-		if k.LastResponse.IsZero() && !reached(k.Addr.ID) {
-			out.Silent++
+		if k.Reason() == overlay.Bootstrap.String() {
+			add(agent.Seed{Name: na.Describe(k.Addr.ID), ID: k.Addr.ID, Silent: k.LastResponse.IsZero() && !reached(k.Addr.ID)})
 		}
 	}
-	out.Listed, out.Incomplete = na.listedPeers(ns.addresses.All())
+	for _, a := range na.env.Bootstrap {
+		if a.ID == na.self { // the node is not its own contact
+			add(agent.Seed{ID: a.ID})
+		}
+	}
+	out.Configured = listed > 0
+	switch {
+	case pool != "":
+		out.Incomplete = "its peer " + pool + " is a name for several hosts"
+	case listed == 0:
+		out.Incomplete = "no list of peers"
+	case listed == 1 || len(out.Hosts) == 0:
+		out.Incomplete = "its list of peers has only one host"
+	case !includesSelf:
+		out.Incomplete = "its list of peers does not include this node"
+	}
 	return out
 }
 
-// listedPeers returns [agent.Seeds.Listed] and [agent.Seeds.Incomplete].
-func (d *Discovery) listedPeers(addresses []overlay.Address) (others []agent.ListedPeer, incomplete string) {
-	var all []agent.ListedPeer
-	for _, a := range addresses {
-		peer, single := a.SinglePeer()
-		if !single || transport.IsService(a.Raw) {
-			return nil, "its peer " + a.Raw + " is a name for several hosts"
-		}
-		all = append(all, agent.ListedPeer{Name: a.Raw, ID: peer})
-	}
-	for _, a := range d.env.Bootstrap {
-		all = append(all, agent.ListedPeer{Name: d.Describe(a.ID), ID: a.ID})
-	}
-	mayBeSelf := func(p agent.ListedPeer) bool { return p.ID == d.self || p.ID.IsZero() }
-	others = slices.DeleteFunc(slices.Clone(all), func(p agent.ListedPeer) bool { return p.ID == d.self })
-	switch {
-	case len(all) == 0:
-		return nil, "no list of peers"
-	case len(all) == 1 || len(others) == 0:
-		return nil, "its list of peers has only one host"
-	case !slices.ContainsFunc(all, mayBeSelf):
-		return nil, "its list of peers does not include this node"
-	}
-	return others, ""
+// leadsToSeveralNodes reports whether different nodes have responded at the hosts of one address.
+func leadsToSeveralNodes(hosts []overlay.Target) bool {
+	identified := slices.DeleteFunc(slices.Clone(hosts), func(t overlay.Target) bool { return t.Peer.IsZero() })
+	return slices.ContainsFunc(identified, func(t overlay.Target) bool { return t.Peer != identified[0].Peer })
 }
 
 // RefreshSeeds implements [agent.Agent].

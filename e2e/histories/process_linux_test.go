@@ -269,3 +269,38 @@ func TestSuspendedProcess(t *testing.T) {
 	s.nodes[0].Signal(syscall.SIGCONT)
 	s.wantUnited(first)
 }
+
+// One of three processes is at a breakpoint while the other two restart. Their number does not override the registry.
+func TestSuspendedMemberBlocksQuorum(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs processes")
+	t.Parallel()
+	const flags = "--in-memory --members 3"
+	s := newShop(t, buildCommand(t))
+	for node := range 3 {
+		s.start(node, flags)
+	}
+	s.sell(0, first)
+	s.await("three voters", func() bool { return s.seats(0).Voters == 3 })
+	s.stop(1)
+	s.stop(2)
+	s.nodes[0].Signal(syscall.SIGSTOP)
+	s.start(1, flags)
+	s.start(2, flags)
+	s.wantRejected(1, fmt.Sprint("process ", s.nodes[0].Pid()))
+	s.nodes[0].Signal(syscall.SIGCONT)
+	s.wantUnited(first)
+}
+
+// A running process has the map only in its store, and a second process on the host opens it.
+func TestClosedStoreBlocksOnOneHost(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs processes")
+	t.Parallel()
+	s := newShop(t, buildCommand(t))
+	s.start(0, "--data a")
+	s.sell(0, first)
+	s.stop(0)
+	cmd, opts := s.command(0, "mosaik node shop --name holder --data a --http 127.0.0.1:0")
+	proctest.Start(t, cmd, append(opts, proctest.MergeStderr())...).Expect("url=")
+	s.start(1, "--data b")
+	s.wantRejected(1, "holder", "open it there")
+}

@@ -261,7 +261,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.serveStatus)
-		host.Handle(protocolHeldGroups, n.serveHeldGroups)
+		host.Handle(protocolHeldGroups, n.ServeIDs(0, n.heldGroups))
 		host.Handle(protocolBackupSession, n.serveBackupSession)
 		host.Handle(protocolMerge, n.serveMerge)
 		host.Handle(protocolRecover, n.serveRecover)

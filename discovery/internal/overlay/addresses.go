@@ -20,8 +20,9 @@ const (
 	// address may know no other node.
 	maxSeedBackoff = 20 * time.Second
 	// maxLostSeedBackoff replaces maxSeedBackoff for an address that has stopped responding, while this node has no
-	// neighbors. No event tells such a node that the path has returned.
-	maxLostSeedBackoff = 4 * time.Second
+	// neighbors. No event tells such a node that the path has returned. It must reach restarted servers within their
+	// bootstrap delay, because it may have the only copy of a group in memory.
+	maxLostSeedBackoff = 2 * time.Second
 	// overdueCheckInterval applies if a known peer responds but its heartbeats are overdue.
 	overdueCheckInterval = 20 * time.Second
 	// presencePollInterval is how often to test for overdue heartbeats.
@@ -85,43 +86,18 @@ func family(s Target) string {
 	return strings.SplitN(s.Addrs[0], "/", 3)[1]
 }
 
-// SilentHosts returns the number of hosts behind the address that have never responded, and whether another host has. It counts
-// the addresses of one family, because a host may have an address in each. An unresolved address counts as one host.
-// reached reports whether a peer counts as having responded, although no check of the address has found it.
-func (a *Address) SilentHosts(reached func(id.PeerID) bool) (n int, pooled bool) {
-	if len(a.Targets) == 0 {
-		return 1, false
-	}
-	silent := make(map[string]int)
-	for _, s := range a.Relevant() {
-		if s.Checked.IsZero() && !reached(s.Peer) {
-			silent[family(s)]++
-			n = max(n, silent[family(s)])
-		} else {
-			pooled = true
+// Hosts returns one target for each host behind the address. A host may have an address in each family, so the result has only
+// the relevant targets of the largest family. An unresolved address counts as one host.
+func (a *Address) Hosts() []Target {
+	hosts, byFamily := []Target{{}}, make(map[string][]Target)
+	for i, s := range a.Relevant() {
+		same := append(byFamily[family(s)], s)
+		byFamily[family(s)] = same
+		if i == 0 || len(same) > len(hosts) {
+			hosts = same
 		}
 	}
-	return n, pooled
-}
-
-// SinglePeer returns the node behind the address, or zero if a relevant target has never responded. single is false if the
-// address leads to several nodes.
-func (a *Address) SinglePeer() (peer id.PeerID, single bool) {
-	unknown := false
-	for _, s := range a.Relevant() {
-		switch {
-		case s.Peer.IsZero():
-			unknown = true
-		case peer.IsZero():
-			peer = s.Peer
-		case peer != s.Peer:
-			return id.PeerID{}, false
-		}
-	}
-	if unknown {
-		return id.PeerID{}, true
-	}
-	return peer, true
+	return hosts
 }
 
 // Failure returns the errors of name resolution and of all relevant targets, or nil if there are none.

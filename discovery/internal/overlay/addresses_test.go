@@ -3,6 +3,7 @@ package overlay
 import (
 	"errors"
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func TestFailureOfManyHostsIsSummarized(t *testing.T) {
 	}
 }
 
-func TestSilentHosts(t *testing.T) {
+func TestHosts(t *testing.T) {
 	t.Parallel()
 	target := func(family string, responded bool) Target {
 		s := Target{Addrs: []string{"/" + family + "/host/tcp/4001"}}
@@ -90,17 +91,16 @@ func TestSilentHosts(t *testing.T) {
 	up4, up6, down4, down6 := target("ip4", true), target("ip6", true), target("ip4", false), target("ip6", false)
 	for name, c := range map[string]struct {
 		targets []Target
-		silent  int
-		pooled  bool
+		hosts   []Target
 	}{
-		"unresolved":                      {nil, 1, false},
-		"silent dual-stack host":          {[]Target{down4, down6}, 1, false},
-		"two of five":                     {[]Target{up4, up4, down4, down4, down4}, 3, true},
-		"dual stack with a missing host":  {[]Target{up4, up4, down4, up6, up6, down6}, 1, true},
-		"dual stack without IPv6 routing": {[]Target{up4, up4, up4, down6, down6, down6}, 0, true},
+		"unresolved":                      {nil, []Target{{}}},
+		"silent dual-stack host":          {[]Target{down4, down6}, []Target{down4}},
+		"two of five":                     {[]Target{up4, up4, down4, down4, down4}, []Target{up4, up4, down4, down4, down4}},
+		"dual stack with a missing host":  {[]Target{up4, up6, up4, up6, down6}, []Target{up6, up6, down6}},
+		"dual stack without IPv6 routing": {[]Target{down6, down6, down6, up4, up4}, []Target{up4, up4}},
 	} {
-		if silent, pooled := (&Address{Targets: c.targets}).SilentHosts(func(id.PeerID) bool { return false }); silent != c.silent || pooled != c.pooled {
-			t.Errorf("%s: %d silent hosts, pooled: %v", name, silent, pooled)
+		if hosts := (&Address{Targets: c.targets}).Hosts(); !reflect.DeepEqual(hosts, c.hosts) {
+			t.Errorf("%s: got the hosts %v, want %v", name, hosts, c.hosts)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestNewPodsWaitForSilentHosts(t *testing.T) {
 				f.partition(old, fresh)
 				f.start(fresh...)
 				f.stayOut(late, "stock", fresh...)
-				if reason := fresh[0].group("stock").Reason; !strings.Contains(reason, "shop resolves to 3 hosts") {
+				if reason := fresh[0].group("stock").Reason; !strings.Contains(reason, "shop at "+old[0].addr) {
 					f.Errorf("the reason is %q", reason)
 				}
 				f.fabric.Heal()
@@ -37,13 +37,14 @@ func TestFirstStartWithSilentSeeds(t *testing.T) {
 	for name, c := range map[string]struct {
 		pods, stale int
 		listed      bool // the seeds list the stale addresses apart from the name
-		limit       time.Duration
+		waits       bool // the silent hosts are no minority
 	}{
-		"one missing host":           {pods: 2, stale: 1, limit: 15 * time.Second},
-		"two stale records":          {pods: 3, stale: 2, limit: 15 * time.Second},
-		"many stale records":         {pods: 3, stale: 5, limit: time.Minute},
-		"many stale seeds":           {pods: 3, stale: 5, listed: true, limit: 15 * time.Second},
-		"a missing host, stale seed": {pods: 2, stale: 2, listed: true, limit: time.Minute},
+		"one missing host":           {pods: 2, stale: 1},
+		"two stale records":          {pods: 3, stale: 2},
+		"two stale seeds":            {pods: 3, stale: 2, listed: true},
+		"many stale records":         {pods: 3, stale: 5, waits: true},
+		"many stale seeds":           {pods: 3, stale: 5, listed: true, waits: true},
+		"a missing host, stale seed": {pods: 2, stale: 2, listed: true, waits: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f *fleet) {
@@ -59,9 +60,14 @@ func TestFirstStartWithSilentSeeds(t *testing.T) {
 				}
 				start := time.Now()
 				f.start(pods...)
+				if c.waits {
+					f.stayOut(3*time.Minute, "stock", pods...)
+					f.waitFor(status.CodeBootstrapBlocked, "stock", pods...)
+					return
+				}
 				f.serves("stock", false, pods...)
-				if took := time.Since(start); took > c.limit {
-					f.Errorf("the start took %v, want at most %v", took, c.limit)
+				if took := time.Since(start); took > 15*time.Second {
+					f.Errorf("the start took %v", took)
 				}
 			})
 		})

@@ -42,6 +42,15 @@ type bootstrapper struct {
 	campaign     *genesis.Campaign // this member's ballot in progress, or nil
 	nextCampaign time.Duration     // earliest time of the next ballot
 	claim        claim
+	deferred     *deferredPrepare // nil if there is none
+}
+
+// deferredPrepare is the latest Prepare that this member could not vote on. Its obstacles often end a few milliseconds after those
+// of the proposer, whose next ballot would start only after a second.
+type deferredPrepare struct {
+	from    id.PeerID
+	message *wire.Prepare
+	until   time.Duration
 }
 
 // reset clears all state except lastRound.
@@ -151,6 +160,7 @@ func (b *bootstrapper) persistBallot(try *genesis.Campaign, do func()) {
 // onPrepare promises to take part in another member's ballot, unless a higher ballot was promised.
 func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
 	if !b.mayVote(m.Expect) {
+		b.deferred = &deferredPrepare{from, m, b.now + ballotTimeout}
 		return
 	}
 	// A history that starts empty, or from another backup than the chosen one, would discard the data that the members have.
@@ -164,6 +174,14 @@ func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
 	}
 	b.nextCampaign = max(b.nextCampaign, b.now+b.responseTimeout(rankDelay)) // a competing ballot would abort this one
 	b.persistBallot(nil, func() { b.send(from, promise) })
+}
+
+// retryPrepare handles the deferred Prepare if this member may vote now.
+func (b *bootstrapper) retryPrepare() {
+	if d := b.deferred; d != nil && b.now < d.until && b.bondedWith(d.from) && b.mayVote(d.message.Expect) {
+		b.deferred = nil
+		b.onPrepare(d.from, d.message)
+	}
 }
 
 // onPromise counts the promises for this member's ballot and proposes a history once it has a quorum.

@@ -44,12 +44,14 @@ func TestBootstrapTiming(t *testing.T) {
 			b.cfg.Preference = Reluctant
 			b.peers[id.PeerID{2}].hello.Preference = 0
 		}, false, delay*reluctantFactor + rankDelay},
-		"expects 3, sees 1":                 {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 0) }, false, never},
-		"expects 3, sees 2":                 {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 1) }, false, 2 * delay},
-		"expects 3, sees 3":                 {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 2) }, false, delay},
-		"a peer expects 5, sees 2":          {func(b *joiner) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
-		"a peer is rejected":                {func(b *joiner) { b.obstacles = []Obstacle{{Kind: bootstrap.RejectedPeer}} }, false, never},
-		"rejected peer, but BootstrapAlone": {func(b *joiner) { b.obstacles, b.cfg.BootstrapAlone = []Obstacle{{Kind: bootstrap.RejectedPeer}}, true }, false, delay},
+		"expects 3, sees 1":        {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 0) }, false, never},
+		"expects 3, sees 2":        {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 1) }, false, 2 * delay},
+		"expects 3, sees 3":        {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 2) }, false, delay},
+		"a peer expects 5, sees 2": {func(b *joiner) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
+		"a peer is rejected":       {func(b *joiner) { b.survey.Obstacles = []Obstacle{{Kind: bootstrap.RejectedPeer}} }, false, never},
+		"rejected peer, but BootstrapAlone": {func(b *joiner) {
+			b.survey.Obstacles, b.cfg.BootstrapAlone = []Obstacle{{Kind: bootstrap.RejectedPeer}}, true
+		}, false, delay},
 	} {
 		b := &newBareReplica().joiner
 		b.initialPolicy = Policy{Expect: 1}

@@ -45,7 +45,8 @@ type joiner struct {
 	known         knownHistory         // see known.go
 	retained      *retainedLog         // see retained.go; nil if there is none
 
-	obstacles   []Obstacle    // as passed to SetObstacles
+	survey      Survey        // as passed to SetObstacles
+	lastHeard   time.Duration // last time at which a bonded peer had a history
 	lastBlocked time.Duration // last time a peer that may lead to members blocked the bootstrap
 	lastNotDue  time.Duration // last time at which the bootstrap was not due
 
@@ -59,7 +60,7 @@ type joiner struct {
 	blocked  bool // the bootstrap is overdue because of obstacles
 	disputed bool // connected members have had different backups since this member started
 
-	silentLost bool // an operator has declared the unreachable members lost
+	silentLost bool // an operator has declared the absent hosts lost
 }
 
 // joinTarget identifies a join request.
@@ -143,6 +144,7 @@ func (j *joiner) next() joinStep {
 			continue
 		}
 		if !h.HistoryID.IsZero() {
+			j.lastHeard = j.now
 			j.setBlocked(false, false)
 			return stepJoin
 		}

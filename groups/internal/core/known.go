@@ -1,11 +1,13 @@
 package core
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // A history with durable members outlives every connection to them, so their silence does not prove that it has ended. An
@@ -74,30 +76,35 @@ func (j *joiner) witnesses() []id.PeerID {
 	return j.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Condition&wire.KnowsHistory != 0 })
 }
 
-// overridden reports whether an operator has allowed a bootstrap although the group may exist.
-func (j *joiner) overridden() bool {
-	// A backup on any connected member shows that an operator is restoring the group, even if this member has no backup.
-	return j.cfg.BootstrapAlone || j.startsFromBackup() || len(j.backupHolders()) > 0
+// historyIsUnreachable reports whether the wait for a known history is more than the time that its members need to connect.
+func (j *joiner) historyIsUnreachable() bool {
+	return j.now >= max(j.unjoinedSince, j.lastHeard)+j.bootstrapDelay() && !j.hasObstacle(bootstrap.Holder)
 }
 
-// knownHistoryText explains why a member that waits for a known history is offline.
-func (j *joiner) knownHistoryText() string {
+// knownHistoryReason explains why a member that waits for a known history is offline.
+func (j *joiner) knownHistoryReason() reason.Reason {
+	if !j.historyIsUnreachable() { // the data is probably within reach, so nobody must give it up
+		code := status.CodeJoining
+		if j.blocked {
+			code = j.blockedCode()
+		}
+		return reason.New(code, "the group has a history on disk; waiting for one of its members"+j.whyBlocked())
+	}
 	history, reset := "a history on disk", "restart this process"
-	command := fmt.Sprintf("run mosaik store delete DATA/store %s --yes", j.cfg.Group.Short())
 	switch {
 	case !j.knowsHistory():
 		history += " according to " + listPeers(j.witnesses(), j.cfg.PeerName)
-		reset = "stop those nodes, " + command + " on each, and start them again; if they have the group under another id, see their status"
+		reset = "follow the status of each of those nodes"
 	case j.cfg.Durable:
-		reset = "stop this node, " + command + ", and start it again"
+		reset = "stop this node, run " + j.cfg.Target.Command("store delete DIR GROUP --yes") + ", and start it again"
 	}
 	var text strings.Builder
 	text.WriteString("bootstrap blocked: the group has " + history + ", and none of its members is reachable; " +
 		"start a node that has the data; to give up the data and start empty instead, " + reset)
-	for _, o := range j.obstacles {
+	for _, o := range j.survey.Obstacles {
 		if o.Kind.Rejected() {
 			text.WriteString("; " + o.Text)
 		}
 	}
-	return text.String()
+	return reason.New(status.CodeHistoryUnreachable, text.String())
 }

@@ -17,7 +17,7 @@ func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (during
 	c := newCluster()
 	n := c.start("a", set)
 	for range 20 {
-		n.eng.SetObstacles(c.now, list)
+		n.eng.SetObstacles(c.now, Survey{Obstacles: list})
 		n.flush()
 		c.advance(6 * time.Second)
 	}
@@ -25,7 +25,7 @@ func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (during
 		return true, 0
 	}
 	end := c.now
-	n.eng.SetObstacles(c.now, nil)
+	n.eng.SetObstacles(c.now, Survey{})
 	c.runUntil(time.Minute, func() bool { return n.status.Role != RoleUnjoined })
 	return false, c.now - end
 }
@@ -63,7 +63,7 @@ func TestQuorumOverridesOnlySilentObstacles(t *testing.T) {
 		three := func(cfg *Config) { cfg.Expect = 3 }
 		a, b := c.start("a", three), c.start("b", three)
 		c.bond(a, b)
-		a.eng.SetObstacles(c.now, []Obstacle{o})
+		a.eng.SetObstacles(c.now, Survey{Obstacles: []Obstacle{o}})
 		c.advance(time.Minute)
 		if online := a.status.Online && b.status.Online; online == o.Kind.Rejected() {
 			t.Errorf("%+v: online: %v", o, online)
@@ -88,7 +88,7 @@ func TestVanishedProposer(t *testing.T) {
 		j.peers[proposer] = &peer{up: true, hello: hello}
 		j.recordVanished(proposer, hello)
 		delete(j.peers, proposer)
-		j.obstacles = []Obstacle{{Kind: bootstrap.SilentMember, Peer: proposer}}
+		j.survey.Obstacles = []Obstacle{{Kind: bootstrap.SilentMember, Peer: proposer}}
 		if got, want := j.bootstrapBlocked(), name != "nothing"; got != want {
 			t.Errorf("the proposer has %s: blocked: %v, want %v", name, got, want)
 		}

@@ -1,11 +1,11 @@
 package core
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
@@ -16,34 +16,42 @@ import (
 // Obstacle is a possible reason not to bootstrap a group.
 type Obstacle = bootstrap.Obstacle
 
-// formerText is the status reason of a removed durable member, which does not bootstrap a second history.
-const formerText = "removed from the group; waiting for another member in order to rejoin, " +
-	"because bootstrapping a second history would put the first at risk"
+// Survey holds the obstacles, and the other findings of the driver.
+type Survey = bootstrap.Survey
+
+// maxListedObstacles limits the obstacles that a status reason lists.
+const maxListedObstacles = 4
 
 // SetObstacles implements Engine.
-func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
+func (r *Replica) SetObstacles(now time.Duration, s Survey) {
 	r.advance(now)
-	if !slices.Equal(list, r.joiner.obstacles) {
-		r.joiner.recordBlocked() // the previous obstacles may have lasted until now
-		before := r.joiner.statedPreference()
-		r.joiner.obstacles = list
-		if r.joiner.statedPreference() != before {
-			r.hellos.announce()
-		}
-		r.statusChanged()
+	j := &r.joiner
+	if slices.Equal(s.Obstacles, j.survey.Obstacles) && s.Lacking == j.survey.Lacking && s.Recent == j.survey.Recent {
+		return
+	}
+	j.recordBlocked() // the previous obstacles may have lasted until now
+	before := j.statedPreference()
+	j.survey = s
+	if j.statedPreference() != before {
+		r.hellos.announce()
+	}
+	r.statusChanged()
+	if !r.halted() {
+		r.guard(r.bootstrapper.retryPrepare)
 	}
 }
 
-// onlyJoins reports whether this member is unjoined, and lacks both a number of members and a list of all hosts.
-func (j *joiner) onlyJoins() bool {
-	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.NoList })
+// hasObstacle reports whether this member is unjoined, and has an obstacle of a kind.
+func (j *joiner) hasObstacle(k bootstrap.Kind) bool {
+	return j.historyID.IsZero() && slices.ContainsFunc(j.survey.Obstacles, func(o Obstacle) bool { return o.Kind == k })
 }
+
+// onlyJoins reports whether this member is unjoined, and lacks both a number of members and a list of all hosts.
+func (j *joiner) onlyJoins() bool { return j.hasObstacle(bootstrap.NoList) }
 
 // hasNamesake reports whether this member is unjoined, and its store may have the group under another ID. It announces that like a
 // known history, so that peers without the data do not bootstrap the group either.
-func (j *joiner) hasNamesake() bool {
-	return j.historyID.IsZero() && slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return o.Kind == bootstrap.Namesake })
-}
+func (j *joiner) hasNamesake() bool { return j.hasObstacle(bootstrap.Namesake) }
 
 // peersThatOnlyJoin returns the bonded peers that would vote in a bootstrap if they had a number of members or a list of all hosts.
 func (j *joiner) peersThatOnlyJoin() []id.PeerID {
@@ -60,15 +68,28 @@ func (j *joiner) statedPreference() Preference {
 }
 
 // verdict judges what this member knows about the group.
-func (j *joiner) verdict() bootstrap.Verdict {
-	expected := j.r.bootstrapper.expected()
+func (j *joiner) verdict() bootstrap.Verdict { return bootstrap.Judge(j.evidence()) }
+
+func (j *joiner) evidence() bootstrap.Evidence {
 	witnessed := len(j.witnesses()) > 0 && !j.hasNamesake() // that obstacle blocks too, and has the better advice
-	return bootstrap.Judge(bootstrap.Evidence{
-		Obstacles: j.withoutVanished(), Removed: j.wasRemoved(), Known: j.knowsHistory() || witnessed,
-		Durable: j.cfg.Durable, Alone: j.cfg.BootstrapAlone, Restored: j.cfg.Restored || j.silentLost, Overridden: j.overridden(),
-		Created: j.cfg.Created, RollCall: j.cfg.NeedsRollCall,
-		Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),
-	})
+	// An order on any connected member counts, because that member needs the votes of the others. So does a backup.
+	ordered := j.bondedIf(func(p *peer) bool { return p.unjoined() && p.hello.Flags&wire.BootstrapOrdered != 0 })
+	e := bootstrap.Evidence{
+		Survey: j.survey, Removed: j.wasRemoved(), Known: j.knowsHistory() || witnessed,
+		Alone: j.cfg.BootstrapAlone, Restoring: j.startsFromBackup() || len(j.backupHolders()) > 0, Lost: j.silentLost || len(ordered) > 0,
+		Created: j.cfg.Created, RollCall: j.cfg.NeedsRollCall, Connected: j.unjoinedVoters(), Expected: j.r.bootstrapper.expected(),
+	}
+	e.Obstacles = j.withoutVanished()
+	return e
+}
+
+// orderEndsWait reports whether this member waits only for hosts that an operator can declare lost.
+func (j *joiner) orderEndsWait() bool {
+	e := j.evidence()
+	e.Lost = true
+	v := bootstrap.Judge(e)
+	lasts := func(o Obstacle) bool { return o.Kind != bootstrap.Discovery }
+	return j.verdict().Wait == bootstrap.WaitObstacles && !slices.ContainsFunc(v.Blocking, lasts)
 }
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
@@ -82,15 +103,14 @@ func (j *joiner) handleSilent(q *Request) Response {
 	if j.inHistory() {
 		return Response{Request: q, Failure: "this member has just joined the group"}
 	}
-	v, why := j.verdict(), j.r.reporter.offlineReason()
-	// The operator can declare only unreachable members lost. Any other reason to wait would remain, and has its own remedy.
-	if why.Code != status.CodeBootstrapBlocked || v.Wait != bootstrap.WaitObstacles ||
-		slices.ContainsFunc(v.Blocking, func(o Obstacle) bool { return o.Kind != bootstrap.SilentMember }) {
+	// Any other reason to wait would remain, and has its own remedy.
+	if why := j.r.reporter.offlineReason(); why.Code != status.CodeBootstrapBlocked || !j.orderEndsWait() {
 		return Response{Request: q, Failure: "this member has no data, and a recovery does not end its wait: " + why.Text}
 	}
-	q.Silent = v.Blocking
+	q.Silent = j.verdict().Blocking
 	if q.Kind == RequestBootstrap {
 		j.silentLost, j.removed = true, false
+		j.r.hellos.announce()
 		j.tickObstacles()
 	}
 	return Response{Request: q}
@@ -125,11 +145,11 @@ func (j *joiner) tickObstacles() {
 			return !searching
 		}
 		// Every start waits for discovery, so that wait is no sign of a problem.
-		return o.Kind != bootstrap.Discovery && !(connecting && o.Kind == bootstrap.SilentMember)
+		return o.Kind != bootstrap.Discovery && !(connecting && (o.Kind == bootstrap.SilentMember || o.Kind == bootstrap.Holder))
 	}
 	v := j.verdict()
 	// The status reports a blocked bootstrap only for waits that are not a normal part of a start.
-	groupExists := v.Wait == bootstrap.WaitAdmission || v.Wait == bootstrap.WaitHistory
+	groupExists := v.Wait == bootstrap.WaitAdmission || (v.Wait == bootstrap.WaitHistory && j.historyIsUnreachable())
 	j.setBlocked(overdue, overdue && (groupExists || slices.ContainsFunc(v.Blocking, persistent)))
 }
 
@@ -152,18 +172,30 @@ func (j *joiner) setBlocked(overdue, blocked bool) {
 
 // whyBlocked lists the obstacles for a status reason, each preceded by a semicolon.
 func (j *joiner) whyBlocked() string {
-	var out strings.Builder
-	blocking := j.verdict().Blocking
-	for _, o := range j.obstacles {
-		if o.Hosts > 0 && !slices.Contains(blocking, o) {
-			continue // the bootstrap does not wait for these silent seed hosts
-		}
+	var texts []string
+	for _, o := range j.survey.Obstacles {
 		// Obstacles are normal until the bootstrap is overdue. Unless it is blocked, the driver lists the rejected peers itself.
 		if j.blocked || (j.overdue && !o.Kind.Rejected()) {
-			out.WriteString("; " + o.Text)
+			texts = append(texts, "; "+o.Text)
 		}
 	}
-	return out.String()
+	if more := len(texts) - maxListedObstacles; more > 1 {
+		texts = append(texts[:maxListedObstacles], fmt.Sprintf("; and %d more peers", more))
+	}
+	return strings.Join(texts, "")
+}
+
+// blockedReason explains why obstacles block the bootstrap, and names the order that ends the wait.
+func (j *joiner) blockedReason() reason.Reason {
+	text := "bootstrap blocked: the group may already exist" + j.whyBlocked()
+	switch {
+	case j.hasObstacle(bootstrap.RejectedTicket), j.hasNamesake(), j.hasObstacle(bootstrap.Holder): // they have their own remedies
+	case j.orderEndsWait():
+		text += "; if those hosts are permanently lost, " + j.cfg.Target.Command("recover NETWORK GROUP") + " on this host starts the group without them"
+	default:
+		text += "; groups.BootstrapAlone() bootstraps it anyway"
+	}
+	return reason.New(j.blockedCode(), text)
 }
 
 // onlyJoinsReason explains the wait of a member that only joins, while no connected peer has the group or can bootstrap it.
@@ -176,7 +208,7 @@ func (j *joiner) onlyJoinsReason() reason.Reason {
 
 // blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.
 func (j *joiner) blockedCode() status.Code {
-	for _, o := range j.obstacles {
+	for _, o := range j.survey.Obstacles {
 		if o.Code != "" {
 			return o.Code
 		}
@@ -204,14 +236,14 @@ func (j *joiner) recordVanished(peerID id.PeerID, h *wire.Hello) {
 // side keeps waiting. Of two members, the one that has lost the proposer continues.
 func (j *joiner) withoutVanished() []Obstacle {
 	lostProposer := false
-	rest := slices.DeleteFunc(slices.Clone(j.obstacles), func(o Obstacle) bool {
+	rest := slices.DeleteFunc(slices.Clone(j.survey.Obstacles), func(o Obstacle) bool {
 		before, vanished := j.vanished[o.Peer]
 		lostProposer = lostProposer || before
 		return vanished
 	})
 	// At most one side of a partition may bootstrap. Neither of two members outnumbers the other, so their ranks break the tie.
-	if lost := len(j.obstacles) - len(rest); lost < j.unjoinedVoters() || (lost == 1 && lostProposer) {
+	if lost := len(j.survey.Obstacles) - len(rest); lost < j.unjoinedVoters() || (lost == 1 && lostProposer) {
 		return rest
 	}
-	return j.obstacles
+	return j.survey.Obstacles
 }

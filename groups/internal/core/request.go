@@ -28,8 +28,8 @@ const (
 	RequestCatchUp                           // the driver has been blocked, so a follower is offline until it has caught up again; has no response
 	RequestRelease                           // release the state to make room for the fetch in progress; may be ignored, and has no response
 	RequestToken                             // on the leader, issue a fencing token; responds once Token is committed and no other member works
-	RequestSilent                            // list the unreachable members in Silent; fails unless only they block the bootstrap
-	RequestBootstrap                         // like RequestSilent, and stop waiting for these members
+	RequestSilent                            // list the absent hosts in Silent; fails unless only they block the bootstrap
+	RequestBootstrap                         // like RequestSilent, and stop waiting for these hosts
 	RequestWork                              // record this member's Work; has no response
 	RequestCopySaved                         // completes the EventSaveCopy of History, or reports its Failure; has no response
 )

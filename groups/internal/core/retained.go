@@ -105,7 +105,27 @@ func (j *joiner) whyRetainedBlocks() string {
 	}
 	// A history that has a quorum during a recovery takes that recovery for a mistake, and wins the merge.
 	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, with writes that the history on %s lacks; "+
-		`stop this node, and then save the copy with "mosaik store backup" and discard it with "mosaik store delete", `+
-		`or stop the nodes of that history too, and continue the copy with "mosaik store recover"`,
-		j.retained.ancestry.HistoryID[:5], listPeers(others, j.cfg.PeerName))
+		"stop this node, and then save the copy with %s and discard it with %s, or stop the nodes of that history too, and continue the copy with %s",
+		j.retained.ancestry.HistoryID[:5], listPeers(others, j.cfg.PeerName), j.cfg.Target.Command("store backup DIR GROUP "+j.cfg.Group.Short()+".backup"),
+		j.cfg.Target.Command("store delete DIR GROUP --yes"), j.cfg.Target.Command("store recover DIR GROUP --yes"))
+}
+
+// removedText explains why a removed durable member waits.
+func (j *joiner) removedText() string {
+	text := "removed from the group; waiting for another member in order to rejoin, because bootstrapping a second history would put the first at risk"
+	if mostAreRemoved := 2*(len(j.witnesses())+1) > j.r.bootstrapper.expected(); j.retained != nil && mostAreRemoved {
+		text += "; if no other member is left, as after a rollback of all data directories, stop this node, run " +
+			j.cfg.Target.Command("store recover DIR GROUP --yes") + ", and start it again; do that on one host only"
+	}
+	return text
+}
+
+// rollbackAdvice returns the end of a message about a history without a quorum that has removed this member, or an empty string.
+func (j *joiner) rollbackAdvice() string {
+	if j.retained == nil {
+		return ""
+	}
+	return "; if you have rolled back the data directories, recover nothing yet, but stop " +
+		listPeers(j.bondedIf(func(p *peer) bool { return p.introduced() && !p.unjoined() }), j.cfg.PeerName) +
+		", whose state has the later writes, and then follow this status"
 }

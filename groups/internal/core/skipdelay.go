@@ -1,6 +1,11 @@
 package core
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
+)
 
 // The bootstrap delay gives other members time to appear. It proves nothing once exactly the expected members are
 // connected and no other node has the group. The member of the lowest rank then starts its ballot at once. The others
@@ -27,7 +32,8 @@ func (j *joiner) isComplete() bool {
 	// After a history, or with data to start from, the delay also lets the members with better data appear.
 	isNew := j.lastHistory.IsZero() && j.retained == nil && !j.removed && !j.cfg.Exists && !j.cfg.HasSeed
 	// A peer that has blocked the bootstrap may lead to members that discovery has not listed yet.
-	undisturbed := len(j.obstacles) == 0 && j.lastBlocked == 0 && !j.r.departure.active
+	matters := func(o Obstacle) bool { return o.Kind != bootstrap.SilentSeed || !j.cfg.Created }
+	undisturbed := !slices.ContainsFunc(j.survey.Obstacles, matters) && j.lastBlocked == 0 && !j.r.departure.active
 	if !isNew || !undisturbed || j.listedPeerMissing() {
 		return false
 	}

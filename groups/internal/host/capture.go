@@ -122,7 +122,7 @@ func (x *captureSession) list() (*capture.Listing, error) {
 	starting := x.svc.starting() // read first, so that a group that opens during the listing counts as starting or running
 	running := append(x.svc.allGroups(), x.atCut...)
 	x.atCut = nil
-	stored, err := x.svc.listStored(running, starting)
+	stored, err := x.svc.listStored(running, starting, false)
 	if err != nil {
 		return nil, err
 	}

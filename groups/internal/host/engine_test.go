@@ -74,9 +74,9 @@ func (e *fakeEngine) ProcessExited(_ time.Duration, nonce uint64) {
 	defer e.enter()()
 	e.exited = append(e.exited, nonce)
 }
-func (e *fakeEngine) SetListedPeers(time.Duration, []id.PeerID)   { defer e.enter()() }
-func (e *fakeEngine) SkipDelay(time.Duration)                     { defer e.enter()() }
-func (e *fakeEngine) SetObstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
+func (e *fakeEngine) SetListedPeers(time.Duration, []id.PeerID) { defer e.enter()() }
+func (e *fakeEngine) SkipDelay(time.Duration)                   { defer e.enter()() }
+func (e *fakeEngine) SetObstacles(time.Duration, core.Survey)   { defer e.enter()() }
 func (e *fakeEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {
 	defer e.enter()()
 	e.got = append(e.got, m)
@@ -249,7 +249,7 @@ func openTestGroup(t testing.TB, e *fakeEngine, m StateMachine, cfg GroupConfig,
 		groups:             make(map[id.ID]*membership),
 		peers:              func() int { return 1 },
 		secretMismatchNote: func() string { return "" },
-		obstacles:          func(*loop) []core.Obstacle { return nil },
+		obstacles:          func(*loop) core.Survey { return core.Survey{} },
 		closing:            true, // there is no mesh from which a failed group could be withdrawn
 	}
 	cfg.ID = id.Of("group")

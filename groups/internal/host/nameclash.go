@@ -13,8 +13,8 @@ import (
 
 // A member that is restarted with another key, signature or validator computes another group ID, and finds no group. The only
 // visible sign of that mistake is a name clash: a group with the same name and another ID. A clash with the node's own store
-// blocks the bootstrap. A peer's group may have no data, or belong to another program, so such a clash causes only a warning,
-// unless the member's key is being changed, which implies that the group exists.
+// blocks the bootstrap. So does a peer's group with the same key and with writes; see namesakes.go. Any other group of a peer may
+// belong to another program, so it causes only a warning, unless the member's key is being changed, which implies that the group exists.
 
 // clashWarningTTL is how long the status includes the warning about a name clash.
 const clashWarningTTL = time.Hour
@@ -24,8 +24,7 @@ const nameClashAdvice = "members need the same key and state machine signature; 
 
 const namesakeAdvice = "to keep the data, restore the earlier key, signature, secret and ticket validators, " +
 	"or pass the original secret and validators to CreatedWith, or the earlier state machine to Predecessor; " +
-	"for a separate group, choose another name, in Go with groups.WithName; " +
-	"to discard the data, stop the node and run mosaik store delete"
+	"for a separate group, choose another name, in Go with groups.WithName"
 
 // nameClash is a group that has the same name as a local group, and that a peer has joined but this node has not.
 type nameClash struct {
@@ -201,8 +200,11 @@ func (l *loop) namesakeObstacle() string {
 	if len(l.namesakes) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s",
-		l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice)
+	stored := l.cfg.Engine.Target
+	stored.Group = l.namesakes[0].id.Short()
+	return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s; "+
+		"if the program is about to open that group, wait for it; to discard its data instead, stop the node and run %s",
+		l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice, stored.Command("store delete DIR GROUP --yes"))
 }
 
 // storedNamesakes returns the stored groups that have the name of a group, and that this node has not joined.

@@ -21,6 +21,7 @@ type Note struct {
 	Restored    bool // the store holds a backup, and the node has not joined the group since the restore
 	Provisional bool // the member's history may lack seed hosts; see seeds.go
 	Replaced    bool // a successor has taken over the state
+	Unused      bool // the member has waited for a bootstrap, and has never had a history
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
@@ -32,6 +33,7 @@ const (
 	noteRestored
 	noteProvisional
 	noteReplaced
+	noteUnused
 )
 
 func (n *Note) encode() []byte {
@@ -52,6 +54,9 @@ func (n *Note) encode() []byte {
 	if n.Replaced {
 		b[1] |= noteReplaced
 	}
+	if n.Unused {
+		b[1] |= noteUnused
+	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
 
@@ -68,7 +73,7 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	return Note{
 		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
 		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0, Restored: b[1]&noteRestored != 0,
-		Provisional: b[1]&noteProvisional != 0, Replaced: b[1]&noteReplaced != 0,
+		Provisional: b[1]&noteProvisional != 0, Replaced: b[1]&noteReplaced != 0, Unused: b[1]&noteUnused != 0,
 	}, nil
 }
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,22 +31,30 @@ func isTransient(x *agent.Mismatch) bool {
 }
 
 // obstacles returns the current reasons not to bootstrap the group, as the status shows them.
-func (l *loop) obstacles() []core.Obstacle {
+func (l *loop) obstacles() core.Survey {
 	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
 	pending := l.svc.node.Agent.FirstRoundPending()
 	local, unknown := l.localProcesses()
-	list := slices.Concat(l.svc.seedObstacles(), l.knownObstacles(local), unknown, l.rollCallObstacles())
+	known, explained := l.knownObstacles(local)
+	s := l.rollCall(explained)
+	s.Obstacles = slices.Concat(known, unknown, s.Obstacles)
 	if pending != "" {
-		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Kind: bootstrap.Discovery})
+		s.Obstacles = append(s.Obstacles, core.Obstacle{Text: "discovery is waiting for " + pending, Kind: bootstrap.Discovery})
 	}
-	return list
+	return s
+}
+
+// mayBootstrapSoon reports whether the member needs the evidence that costs requests. An observer, or a member that lacks a quorum,
+// may wait for a long time whatever the responses are.
+func (l *loop) mayBootstrapSoon() bool {
+	lacksQuorum := len(l.bonds)+1 < genesis.Quorum(l.cfg.Engine.Expect) && l.State().Code == status.CodeTooFewMembers
+	return !l.observes && !lacksQuorum
 }
 
 // localProcesses returns the processes on this host that may have the group, or an obstacle if they are unknown. The catalog purges
 // a suspended process, but the registry lists it until it exits.
 func (l *loop) localProcesses() ([]core.LocalNode, []core.Obstacle) {
-	// No silent member blocks an observer or a quorum of several members, so their waits need not poll the registry.
-	if l.observes || genesis.Quorum(l.cfg.Engine.Expect) > 1 {
+	if !l.mayBootstrapSoon() {
 		return nil, nil
 	}
 	local, err := l.localMembers(l.openedAt)
@@ -53,14 +62,16 @@ func (l *loop) localProcesses() ([]core.LocalNode, []core.Obstacle) {
 	case errors.Is(err, core.ErrLocalMembersPending):
 		return nil, []core.Obstacle{{Kind: bootstrap.Discovery, Text: "discovery is waiting for the same-host registry"}}
 	case err != nil:
-		return local, []core.Obstacle{{Kind: bootstrap.SilentMember, Text: "another process on this host may have the group: " + err.Error()}}
+		return local, []core.Obstacle{{Kind: bootstrap.Holder, Text: "another process on this host may have the group: " + err.Error()}}
 	}
 	return local, nil
 }
 
-// knownObstacles returns the obstacles that concern this node itself or a particular peer. local is the result of localProcesses.
-func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
+// knownObstacles returns the obstacles that need no request, and the peers that the roll call need not ask. local is the result of
+// localProcesses.
+func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explained map[id.PeerID]bool) {
 	var rejected, silent []core.Obstacle
+	explained = make(map[id.PeerID]bool)
 	add := func(kind bootstrap.Kind, code status.Code, format string, args ...any) {
 		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Code: code, Kind: kind}
 		if kind.Rejected() {
@@ -87,9 +98,8 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 	for _, c := range unanswered {
 		address[c.Addr.ID] = c.Address
 	}
-	rejectedPeers := make(map[id.PeerID]bool)
 	for _, x := range mismatches {
-		rejectedPeers[x.Peer] = true
+		explained[x.Peer] = true
 		if isTransient(&x) {
 			continue
 		}
@@ -105,19 +115,10 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 			"peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
 	}
 	for _, c := range unanswered {
-		peer := c.Address
-		if peer == "" {
-			peer = disc.Describe(c.Addr.ID)
-		}
-		c.Address = peer
-		switch {
-		case rejectedPeers[c.Addr.ID]:
-		case c.Refusal() != "":
+		if c.Refusal() != "" && !explained[c.Addr.ID] {
+			explained[c.Addr.ID] = !c.Addr.ID.IsZero()
+			c.Address = cmp.Or(c.Address, disc.Describe(c.Addr.ID))
 			add(bootstrap.RejectedPeer, c.ProblemCode(), "%s", c.Problem())
-		case l.svc.node.Agent.IsDNSError(c.Err):
-			add(bootstrap.SilentPeer, "", "%s", c.Problem())
-		default:
-			add(bootstrap.SilentPeer, "", "%s", silentPeerText(peer))
 		}
 	}
 	for _, p := range l.svc.peersWithUnknownGroups() {
@@ -126,6 +127,7 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 				"unless it responds, its peer entry expires at %s", disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 		}
 	}
+	var unreachable []discovery.PeerInfo
 	l.forEachUnbonded(func(p discovery.PeerInfo, r *bond.PeerRejection) {
 		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
@@ -134,9 +136,11 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
 			// The state of an in-memory member was lost with its process.
 		case denied:
+			explained[p.ID()] = true
 			add(bootstrap.RejectedMember, "", "no bond to %s: %s; it may run the group with the previous validators, "+
 				"and needs a ticket that the new validators accept", disc.Describe(p.ID()), r)
 		case r != nil && r.Permanent():
+			explained[p.ID()] = true
 			kind := bootstrap.RejectedMember
 			if r.Code == link.CodeGroupNotAllowed {
 				kind = bootstrap.RejectedTicket
@@ -144,54 +148,72 @@ func (l *loop) knownObstacles(local []core.LocalNode) []core.Obstacle {
 			add(kind, reason.FromLink(r.Code), "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
 		case slices.ContainsFunc(local, func(n core.LocalNode) bool { return n.Peer == p.ID() }):
 			// The wait for this process does not end with its peer entry; see below.
+		case l.svc.node.Host.Connected(p.ID()):
+			explained[p.ID()] = true
+			silent = append(silent, l.holder(p.ID()))
 		default:
-			add(bootstrap.SilentMember, "", "member %s cannot be reached; unless it returns, its peer entry expires at %s",
-				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
-			silent[len(silent)-1].Peer = p.ID()
+			unreachable = append(unreachable, p)
 		}
 	})
 	for _, n := range local {
 		isRejected := func(r bond.PeerRejection) bool { return r.Peer == n.Peer && r.Permanent() }
 		if l.bonds[n.Peer] == nil && !slices.ContainsFunc(l.Rejections(), isRejected) {
-			add(bootstrap.SilentMember, "", "member %s cannot be reached, but its process %d is running on this host; resume or terminate it",
+			explained[n.Peer] = true
+			add(bootstrap.Holder, "", "member %s cannot be reached, but its process %d is running on this host; resume or terminate it",
 				disc.Describe(n.Peer), n.PID)
 			silent[len(silent)-1].Peer = n.Peer
 		}
 	}
-	return abridge(append(rejected, slices.Compact(silent)...)) // one seed name may have several silent hosts
+	return slices.Concat(rejected, silent, l.unreachableMembers(unreachable)), explained
 }
 
-// abridge replaces the end of a long list of peers with one obstacle.
-func abridge(all []core.Obstacle) []core.Obstacle {
-	if len(all) <= maxListed+1 {
-		return all
+// holder returns the obstacle for a connected peer that has the group.
+func (l *loop) holder(peer id.PeerID) core.Obstacle {
+	return core.Obstacle{Kind: bootstrap.Holder, Peer: peer, Text: "peer " + l.Names().Describe(peer) +
+		" has the group but no bond to this member; if the group is only in its store, open it there"}
+}
+
+// maxAbsent limits loop.absent. Fewer members are enough to block any bootstrap.
+const maxAbsent = 256
+
+// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog. A peer entry does
+// not say whether a member has a store, so a member with a store assumes that of the others, and remembers them until they return.
+func (l *loop) unreachableMembers(listed []discovery.PeerInfo) (list []core.Obstacle) {
+	disc, host, durable := l.svc.node.Disc, l.svc.node.Host, l.cfg.Engine.Durable
+	var counted []id.PeerAddr
+	count := func(a id.PeerAddr, until string) {
+		if !slices.ContainsFunc(counted, func(o id.PeerAddr) bool { return o.ID == a.ID || sameHost(o, a) }) {
+			counted = append(counted, a)
+			list = append(list, core.Obstacle{Kind: bootstrap.SilentMember, Peer: a.ID, Text: "member " + disc.Describe(a.ID) + " cannot be reached" + until})
+		}
 	}
-	shown, more := all[:maxListed:maxListed], all[maxListed:]
-	return append(shown, core.Obstacle{Text: fmt.Sprintf("and %d more peers", len(more)), Kind: commonKind(more)})
-}
-
-func silentPeerText(peer string) string {
-	return "bootstrap peer " + peer + " has not responded; start it, or remove it from the list"
-}
-
-// hasNeverResponded reports whether a listed peer is among the unanswered contacts.
-func hasNeverResponded(p agent.ListedPeer, unanswered []discovery.ContactStatus) bool {
-	return slices.ContainsFunc(unanswered, func(c discovery.ContactStatus) bool {
-		return c.Address == p.Name || (c.Address == "" && c.Addr.ID == p.ID)
-	})
-}
-
-// commonKind returns the kind that stands for several obstacles, of which the rejections come first.
-func commonKind(list []core.Obstacle) bootstrap.Kind {
-	peer, member := bootstrap.SilentPeer, bootstrap.SilentMember
-	if list[0].Kind.Rejected() {
-		peer, member = bootstrap.RejectedPeer, bootstrap.RejectedMember
+	for _, p := range listed {
+		switch a := p.Addr(); {
+		case durable && len(l.absent) < maxAbsent && !slices.ContainsFunc(l.absent, func(o id.PeerAddr) bool { return o.ID == a.ID }):
+			l.absent = append(l.absent, a)
+		case !durable && !l.svc.hasSuccessorAt(a):
+			count(a, "; unless it returns, its peer entry expires at "+humanize.Timestamp(disc.ExpiresAt(p)))
+		}
 	}
-	if slices.ContainsFunc(list, func(o core.Obstacle) bool { return !o.Kind.OfMember() }) {
-		return peer
+	l.absent = slices.DeleteFunc(l.absent, func(a id.PeerAddr) bool { return host.Connected(a.ID) })
+	for _, a := range l.absent {
+		count(a, "")
 	}
-	return member
+	return list
 }
+
+// hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without a key file.
+func (s *Service) hasSuccessorAt(a id.PeerAddr) bool {
+	for p := range s.node.Disc.Catalog().All() {
+		if sameHost(p.Addr(), a) && (p.ID() == s.node.ID() || s.node.Host.Connected(p.ID())) {
+			return true
+		}
+	}
+	return false
+}
+
+// sameHost reports whether two peers listen at the same addresses. One common address proves nothing, because it may be private.
+func sameHost(a, b id.PeerAddr) bool { return len(a.Addrs) > 0 && slices.Equal(a.Addrs, b.Addrs) }
 
 // peersWithUnknownGroups returns the peers, including lost peers, that may be in any group.
 func (s *Service) peersWithUnknownGroups() (peers []discovery.PeerInfo) {

@@ -36,18 +36,18 @@ var startupCodes = []status.Code{
 }
 
 // checkRollout runs on each tick and sets State.AwaitsRollout. The loop clears it when the status leaves startupCodes.
-func (l *loop) checkRollout(obstacles []core.Obstacle) {
+func (l *loop) checkRollout(survey core.Survey) {
 	s := l.State()
 	if s.AwaitsRollout || s.Code != status.CodeTooFewMembers || l.svc.now() < l.openedAt+l.cfg.Engine.BootstrapDelay {
 		return
 	}
 	// The group must be new: no peer may have it, also under another ID, which a wrong secret or signature would cause.
 	_, clash := l.findNameClash(indexAge)
-	if !bootstrap.Judge(bootstrap.Evidence{Obstacles: obstacles, Known: clash}).New {
+	if !bootstrap.Judge(bootstrap.Evidence{Survey: survey, Known: clash}).New {
 		return
 	}
 	// The network must not be new: the nodes that will open the group are running.
-	if l.svc.established.Load() || (len(obstacles) == 0 && l.svc.countSiblings() >= l.cfg.Engine.Expect-1) {
+	if l.svc.established.Load() || (len(survey.Obstacles) == 0 && l.svc.countSiblings() >= l.cfg.Engine.Expect-1) {
 		l.state.update(func(s *State) { s.AwaitsRollout = true })
 	}
 }

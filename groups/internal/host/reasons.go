@@ -225,7 +225,7 @@ func (g *Group) notes(s *State) reason.List {
 		return nil
 	}
 	var notes reason.List
-	older := s.olderHistoryNote(g.svc.seeds, g.Names())
+	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
 	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(), g.copies.keptCopyNote(s)))
 	notes.Add(status.CodeMemberLagging, s.lagNote(g.store.syncLatency()))

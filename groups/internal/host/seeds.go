@@ -3,40 +3,16 @@ package host
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/base/humanize"
-	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
-	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
-// A quorum of the expected members may bootstrap a group while other seed hosts are silent, and those hosts may have the data.
-// A durable member first waits for them; see bootstrap.Judge. If it bootstraps a history without them, that history is provisional
-// until all seeds and all expected members have joined it. A member whose seed turns out to hold an older history stops being
-// ready, so that a load balancer sends no requests to the history that lacks the data.
-
-// silentSeedTimeout is how long after its start a node waits for silent seed hosts that may be stale addresses. It covers a
-// delay of the routes plus the longest backoff between two dials.
-const silentSeedTimeout = 45 * time.Second
-
-// seedObstacles returns the obstacles that count the silent seed hosts.
-func (s *Service) seedObstacles() (list []core.Obstacle) {
-	seeds, recent := s.seeds(), s.now() < silentSeedTimeout
-	if n := seeds.Pooled; n > 0 {
-		list = append(list, core.Obstacle{Kind: bootstrap.SilentPool, Hosts: n, Recent: recent, Text: fmt.Sprintf(
-			"the seed name %s resolves to %s that may run the group without this node, and that never responded", seeds.Pool, humanize.Count(n, "host"))})
-	}
-	if n := seeds.Silent; n > 0 && recent {
-		list = append(list, core.Obstacle{Kind: bootstrap.SilentHosts, Hosts: n, Recent: true, Text: fmt.Sprintf(
-			"the seeds include %s that may run the group without this node, so the node waits up to %s after its start",
-			humanize.Count(n, "silent host"), humanize.Duration(silentSeedTimeout))})
-	}
-	return list
-}
+// A quorum of the expected members may bootstrap a group while a minority of the seed hosts is silent, and those hosts may have the
+// data. On disk, such a history is provisional until all seeds and all expected members have joined it. A member whose seed turns
+// out to hold an older history stops being ready, so that a load balancer sends no requests to the history that lacks the data.
 
 // markProvisional runs when a member has entered a history. An initial voter decides whether that history is provisional, and
 // later members learn it from their peers.
@@ -45,7 +21,7 @@ func (l *loop) markProvisional(s *State) {
 		return
 	}
 	seeds := l.svc.seeds()
-	incomplete := seeds.Silent+seeds.Pooled > 0 || len(s.Bonds)+1 < s.Ancestry.Policy.Expect
+	incomplete := seeds.AnySilent() || len(s.Bonds)+1 < s.Ancestry.Policy.Expect
 	initial := slices.ContainsFunc(s.Ancestry.Founders, func(f wire.Member) bool { return core.MemberID(f.ID) == s.Member })
 	l.setProvisional(initial && seeds.Configured && incomplete)
 	l.mayInherit = !initial
@@ -85,17 +61,17 @@ func (l *loop) checkProvisional() {
 			continue
 		}
 		_, after := l.state.update(func(s *State) { s.OlderHistory = &c })
-		l.log.Error(after.olderHistoryNote(l.svc.seeds, l.Names()))
+		l.log.Error(l.olderHistoryNote(after))
 	}
 }
 
 // confirmed reports whether all seeds and all expected members have joined this member's history.
 func (s *State) confirmed(seeds agent.Seeds) bool {
-	if len(s.Conflicts) > 0 || len(s.Members) < s.Policy.Expect || seeds.Silent+seeds.Pooled > 0 {
+	if len(s.Conflicts) > 0 || len(s.Members) < s.Policy.Expect || seeds.AnySilent() {
 		return false
 	}
-	for _, peer := range seeds.Peers {
-		if !slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Peer == peer }) {
+	for _, seed := range seeds.Hosts {
+		if !slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Peer == seed.ID }) {
 			return false
 		}
 	}
@@ -114,12 +90,12 @@ func (s *State) olderHistory(seeds func() agent.Seeds) *core.Conflict {
 }
 
 // olderHistoryNote explains the result of olderHistory. It returns an empty string if that is nil.
-func (s *State) olderHistoryNote(seeds func() agent.Seeds, peers *names.Table) string {
-	older := s.olderHistory(seeds)
+func (g *Group) olderHistoryNote(s *State) string {
+	older := s.olderHistory(g.svc.seeds)
 	if older == nil {
 		return ""
 	}
 	return fmt.Sprintf("not ready: this history, %s, was bootstrapped without the seed %s, which holds an older history; "+
-		`stop the nodes of this history and move their data directories away, run "mosaik recover" on that seed `+
-		"if it has no quorum, and start the nodes again", HistoryName(s.HistoryID), peers.Describe(older.Peers[0]))
+		"stop the nodes of this history and move their data directories away, run %s on that seed if it has no quorum, and start the nodes again",
+		HistoryName(s.HistoryID), g.Names().Describe(older.Peers[0]), g.cfg.Engine.Target.Command("recover NETWORK GROUP"))
 }

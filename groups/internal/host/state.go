@@ -189,6 +189,8 @@ func (l *loop) publish(status *core.Status) {
 		l.svc.established.Store(true)
 	}
 	if entered {
+		l.storeIsEmpty, l.absent = false, nil
+		l.setUnused(false)
 		l.markProvisional(after)
 	}
 	l.checkProvisional()

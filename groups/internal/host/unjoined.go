@@ -78,8 +78,9 @@ func (s *Service) unusedRestoreNote() string {
 		"as the service that was backed up", humanize.Count(len(unused), "restored group"), names.Label(unused[0].Name, unused[0].ID.Short()))
 }
 
-// listStored returns the groups in the node's stores that no running group uses, and that have no successor.
-func (s *Service) listStored(running []*Group, starting bool) (out []capture.StoredGroup, _ error) {
+// listStored returns the groups in the node's stores that no running group uses, and that have no successor. omitUnused
+// also omits those that have never had a history.
+func (s *Service) listStored(running []*Group, starting, omitUnused bool) (out []capture.StoredGroup, _ error) {
 	used := make(map[id.ID]bool)
 	for _, g := range running {
 		for _, group := range append(allIDs(g.ID(), g.store.former), g.cfg.Predecessor) {
@@ -96,7 +97,7 @@ func (s *Service) listStored(running []*Group, starting bool) (out []capture.Sto
 			if err != nil {
 				return nil, fmt.Errorf("read the note of group %s: %w", group.Short(), err)
 			}
-			if note.Replaced {
+			if note.Replaced || (omitUnused && note.Unused) {
 				continue
 			}
 			out = append(out, capture.StoredGroup{

@@ -13,14 +13,13 @@ import (
 type Kind uint8
 
 const (
-	SilentPeer     Kind = iota // a seed has not responded
+	SilentSeed     Kind = iota // a seed host has not responded
 	SilentMember               // a member is unreachable
+	Holder                     // a connected peer has the group, open or in its store, or a process on this host may have it
 	RejectedPeer               // this node and a peer reject each other, so the configuration has to change
 	RejectedMember             // the same for a member
 	RejectedTicket             // this node needs another ticket, without which no member could join a group that it bootstraps
-	Discovery                  // the first round of discovery is in progress, so members may not be listed yet
-	SilentHosts                // Obstacle.Hosts seed hosts have not responded
-	SilentPool                 // the same, but one name resolves to them and to a host that has responded
+	Discovery                  // the first round of discovery or a request to a peer is in progress
 	NoList                     // the member needs a roll call but has no list of all hosts, so it only joins
 	Namesake                   // the member's store has another group of this name, whose data the bootstrap would hide
 )
@@ -35,7 +34,9 @@ func (k Kind) Rejected() bool {
 }
 
 // OfMember reports whether the obstacle concerns a known member, as opposed to a peer that may lead to members.
-func (k Kind) OfMember() bool { return k == SilentMember || k == RejectedMember || k == RejectedTicket }
+func (k Kind) OfMember() bool {
+	return k == SilentMember || k == Holder || k == RejectedMember || k == RejectedTicket
+}
 
 // Obstacle is a possible reason not to bootstrap a group: either a disconnected peer that may already be a member, or a
 // local problem that keeps other members from connecting.
@@ -43,29 +44,31 @@ type Obstacle struct {
 	Kind Kind
 	Text string      // describes the problem and its remedy
 	Code status.Code // set only if the configuration has to change
-	Peer id.PeerID   // the member of a SilentMember, or zero
+	Peer id.PeerID   // the member of a SilentMember or a Holder, or zero
+}
 
-	// Hosts is the number of hosts of SilentHosts and SilentPool. Recent means that the node has only just started.
-	Hosts  int
-	Recent bool
+// Survey is what the driver of a member has found out about the hosts to which that member has no bond.
+type Survey struct {
+	Obstacles []Obstacle // at most one for each silent host
+	Lacking   int        // the seed hosts that have responded that they lack the group
+	Recent    bool       // the node has only just started, so its routes may be late
+	Complete  bool       // all peers in the catalog have responded that they lack the group
 }
 
 // Evidence is what a node knows about a group that it has not joined.
 type Evidence struct {
-	Obstacles []Obstacle
-	Removed   bool // the node's durable log was part of the group
-	Known     bool // the node or a connected peer has seen a sign of a history
+	Survey
+	Removed bool // the node's durable log was part of the group
+	Known   bool // the node or a connected peer has seen a sign of a history
 
 	// The following fields do not affect Verdict.New.
-	Durable    bool // the member has a durable log
-	Alone      bool // the member ignores all obstacles except a Namesake
-	Restored   bool // an operator has restored or recovered the member, and so has declared the earlier members lost
-	Overridden bool // an operator has allowed a bootstrap although the group may exist
-	Created    bool // a quorum of another group has just committed the creation of this group
-	RollCall   bool // the member has no number of members, so no quorum replaces the response of a peer
-	Connected  int  // the connected members that can vote in a bootstrap, including this member
-	Expected   int  // the members that a bootstrap expects
-	Quorum     int  // the votes that a bootstrap needs
+	Alone     bool // the member ignores all obstacles except a Namesake
+	Restoring bool // an operator is restoring a backup, which replaces a known history
+	Lost      bool // an operator has declared the absent hosts lost
+	Created   bool // a quorum of another group has just committed the creation of this group
+	RollCall  bool // the member has no number of members, so no quorum replaces the response of a peer
+	Connected int  // the connected members that can vote in a bootstrap, including this member
+	Expected  int  // the members that a bootstrap expects
 }
 
 // Wait is the reason why a member must neither bootstrap a group nor vote in a bootstrap.
@@ -91,15 +94,19 @@ type Verdict struct {
 func Judge(e Evidence) Verdict {
 	suggestsGroup := func(o Obstacle) bool { return o.Kind.OfMember() || o.Kind.Rejected() || o.Kind == Discovery }
 	v := Verdict{New: !e.Removed && !e.Known && !slices.ContainsFunc(e.Obstacles, suggestsGroup)}
+	var count [Namesake + 1]int
 	for _, o := range e.Obstacles {
-		if e.blockedBy(o) {
+		count[o.Kind]++
+	}
+	for _, o := range e.Obstacles {
+		if e.blockedBy(o.Kind, count[o.Kind]) {
 			v.Blocking = append(v.Blocking, o)
 		}
 	}
 	switch {
 	case e.Removed:
 		v.Wait = WaitAdmission
-	case e.Known && !e.Overridden:
+	case e.Known && !e.Restoring && !e.Alone:
 		v.Wait = WaitHistory
 	case len(v.Blocking) > 0:
 		v.Wait = WaitObstacles
@@ -107,36 +114,32 @@ func Judge(e Evidence) Verdict {
 	return v
 }
 
-// blockedBy reports whether an obstacle prevents a bootstrap. A quorum of several members can proceed without a silent peer.
-func (e *Evidence) blockedBy(o Obstacle) bool {
-	needsAll := e.Quorum == 1 || e.RollCall
+// blockedBy reports whether n obstacles of one kind prevent a bootstrap. Evidence always does, unless an operator overrides it. A
+// number of members overrides only the silence of a minority.
+func (e *Evidence) blockedBy(k Kind, n int) bool {
+	ordered := e.Lost || e.Restoring
+	// Without the votes of others, each side of a partition could bootstrap the group, even after a restore.
+	needsAll := e.Expected <= 1 || e.RollCall
+	// So many hosts could run the group by themselves.
+	many := n >= min(e.Connected, e.Expected)
 	switch {
 	case e.Alone:
-		return o.Kind == Namesake
-	case o.Kind.Rejected() || o.Kind == Discovery || o.Kind == NoList:
+		return k == Namesake
+	case k == Holder:
+		return !ordered
+	case k == SilentMember:
+		return !ordered && (needsAll || (e.hasQuorum() && many))
+	case k != SilentSeed:
 		return true
-	case o.Kind == SilentMember:
-		return needsAll && !e.Restored
 	case e.Created:
 		return false
-	case o.Kind == SilentPeer:
-		return needsAll
+	case needsAll:
+		return true
 	default:
-		return e.outnumberedBy(o)
+		// New hosts can outnumber the old ones, as in a surge, and then they wait at least until late routes have arrived.
+		return !ordered && e.hasQuorum() && (n >= e.Connected+e.Lacking || (many && e.Recent))
 	}
 }
 
-// outnumberedBy reports whether a durable member must wait for silent seed hosts, although a quorum of the expected members is
-// connected. That quorum proves nothing if the fleet has more hosts than expected members, because the silent hosts can then
-// run the group by themselves. They may also be stale addresses, so the wait depends on the evidence:
-//
-//	kind           expected members are missing    all are connected
-//	SilentPool     until they respond              while Recent is set
-//	SilentHosts    while Recent is set             no wait
-func (e *Evidence) outnumberedBy(o Obstacle) bool {
-	if !e.Durable || e.Connected < e.Quorum || o.Hosts < min(e.Connected, e.Expected) || e.Overridden {
-		return false
-	}
-	pooled, missing := o.Kind == SilentPool, e.Connected < e.Expected
-	return (pooled && missing) || ((pooled || missing) && o.Recent)
-}
+// hasQuorum reports whether enough members are connected for a bootstrap. Until then, silent hosts are a normal part of a start.
+func (e *Evidence) hasQuorum() bool { return 2*e.Connected > e.Expected }
