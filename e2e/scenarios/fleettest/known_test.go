@@ -150,6 +150,7 @@ func TestHistoryInMemoryIsNotRemembered(t *testing.T) {
 		f.start(pods...)
 		f.waitFor(status.CodeQuorumLost, "stock", pods...)
 		node.Of(programs[1]).Kill()
+		f.stayOut(4*time.Minute, "stock", pods...) // until the entries of both members expire
 		f.serves("stock", false, pods...)
 	})
 }

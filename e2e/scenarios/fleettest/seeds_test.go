@@ -111,7 +111,7 @@ func TestOlderHistoryStaysReady(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		f.stale = []string{"/memory/100"}
-		old, fresh := f.cluster(), f.add(3)
+		old, fresh := f.cluster(), f.add(5) // enough to outnumber the silent hosts
 		f.partition(old, fresh)
 		f.start(fresh...)
 		f.serves("stock", false, fresh...)

@@ -41,7 +41,7 @@ type joiner struct {
 	vanished      map[id.PeerID]bool   // those that had no history; true if they rank before this member
 	successor     wire.HistoryID       // history that the last one merged into; preferred over all others
 	lastHistory   wire.HistoryID       // history that this member left last, or zero
-	lastRequest   joinTarget           // target of the latest join request
+	lastRequest   *joinTarget          // target of the latest join request, or nil
 	known         knownHistory         // see known.go
 	retained      *retainedLog         // see retained.go; nil if there is none
 
@@ -251,7 +251,7 @@ func (j *joiner) joinBest() {
 
 // onHistorySeen sends a join request if the best history or its leader has changed since the last request.
 func (j *joiner) onHistorySeen() {
-	if best := j.best(); best != nil && j.lastRequest != (joinTarget{best.HistoryID, best.Leader, j.self}) {
+	if best := j.best(); best != nil && (j.lastRequest == nil || *j.lastRequest != joinTarget{best.HistoryID, best.Leader, j.self}) {
 		j.sendJoin(best.HistoryID, best.Leader)
 	}
 }
@@ -310,7 +310,7 @@ func (j *joiner) awaitsSuccessor() bool {
 // sendJoin asks the leader of history g to add this member.
 func (j *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
 	me := j.selfMember()
-	j.lastRequest = joinTarget{g, leader, me.ID}
+	j.lastRequest = &joinTarget{g, leader, me.ID}
 	j.send(leader, &wire.Join{HistoryID: g, Member: me.ID, Nonce: me.Nonce, Preference: me.Preference, Durable: me.Durable})
 }
 

@@ -130,7 +130,7 @@ func (l *loop) describeNameClash(x nameClash) string {
 
 // clashSearch is the search for name clashes that a new member runs until it has joined or bootstrapped the group.
 type clashSearch struct {
-	since time.Duration // start time of the member; zero once the search is finished
+	since time.Duration // start time of the member
 	found nameClash     // latest clash; kept when its peer restarts
 }
 
@@ -151,12 +151,12 @@ func (w *clashWarning) textAt(now time.Duration) string {
 // checkNameClash runs on each tick, before the engine can bootstrap the group. It warns once if the member has seen a
 // name clash and has not found its own group within the bootstrap delay.
 func (l *loop) checkNameClash(now time.Duration) {
-	w := &l.clashSearch
-	if w.since == 0 {
+	w := l.clashSearch
+	if w == nil {
 		return
 	}
 	if l.State().Role != core.RoleUnjoined {
-		w.since = 0
+		l.clashSearch = nil
 		return
 	}
 	if x, ok := l.findNameClash(indexAge); ok {
@@ -166,7 +166,7 @@ func (l *loop) checkNameClash(now time.Duration) {
 	if w.found == (nameClash{}) || now+Tick < w.since+l.cfg.Engine.BootstrapDelay || l.isIntentional(w.found) {
 		return
 	}
-	w.since = 0
+	l.clashSearch = nil
 	text := "this member found no existing data and starts empty, while " + l.describeNameClash(w.found) + ": " + nameClashAdvice
 	if l.cfg.Named {
 		l.clashWarning.Store(&clashWarning{text, now + clashWarningTTL})
@@ -200,7 +200,7 @@ func (l *loop) namesakeObstacle() string {
 	if len(l.namesakes) == 0 {
 		return ""
 	}
-	stored := l.cfg.Engine.Target
+	stored := l.cfg.Engine.Target()
 	stored.Group = l.namesakes[0].id.Short()
 	return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s; "+
 		"if the program is about to open that group, wait for it; to discard its data instead, stop the node and run %s",

@@ -27,7 +27,7 @@ func (s *Service) proveNamesakes(peer id.PeerID, request []id.ID) (response []id
 	for _, g := range s.allGroups() {
 		state := g.State()
 		hasWrites := state.Committed > 0 || !wire.SeedOf(state.Ancestry.Parents).IsZero()
-		if !hasWrites || g.cfg.Signature == request[1] || g.cfg.namesakeProof(peer, s.node.ID()) != request[0] {
+		if !hasWrites || *g.cfg.Signature == request[1] || g.cfg.namesakeProof(peer, s.node.ID()) != request[0] {
 			continue
 		}
 		if response == nil {
@@ -41,7 +41,7 @@ func (s *Service) proveNamesakes(peer id.PeerID, request []id.ID) (response []id
 // requestNamesakes returns the namesakes that a peer has proved.
 func (g *Group) requestNamesakes(ctx context.Context, peer id.PeerID) ([]id.ID, error) {
 	self := g.svc.node.ID()
-	response, err := g.svc.node.RequestIDs(ctx, peer, namesakesProtocol, g.cfg.namesakeProof(self, peer), g.cfg.Signature)
+	response, err := g.svc.node.RequestIDs(ctx, peer, namesakesProtocol, g.cfg.namesakeProof(self, peer), *g.cfg.Signature)
 	if len(response) == 0 || response[0] != g.cfg.namesakeProof(peer, self) {
 		return nil, err
 	}

@@ -176,33 +176,43 @@ func (l *loop) holder(peer id.PeerID) core.Obstacle {
 // maxAbsent limits loop.absent. Fewer members are enough to block any bootstrap.
 const maxAbsent = 256
 
-// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog. A peer entry does
-// not say whether a member has a store, so a member with a store assumes that of the others, and remembers them until they return.
+// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog.
 func (l *loop) unreachableMembers(listed []discovery.PeerInfo) (list []core.Obstacle) {
-	disc, host, durable := l.svc.node.Disc, l.svc.node.Host, l.cfg.Engine.Durable
-	var counted []id.PeerAddr
+	node := l.svc.node
+	var absent []id.PeerAddr
 	count := func(a id.PeerAddr, until string) {
-		if !slices.ContainsFunc(counted, func(o id.PeerAddr) bool { return o.ID == a.ID || sameHost(o, a) }) {
-			counted = append(counted, a)
-			list = append(list, core.Obstacle{Kind: bootstrap.SilentMember, Peer: a.ID, Text: "member " + disc.Describe(a.ID) + " cannot be reached" + until})
+		isCounted := slices.ContainsFunc(absent, func(o id.PeerAddr) bool { return o.ID == a.ID || sameHost(o, a) })
+		if !isCounted && len(absent) < maxAbsent && !node.Host.Connected(a.ID) && !l.svc.hasSuccessorAt(a) {
+			absent = append(absent, a)
+			text := "member " + node.Disc.Describe(a.ID) + " cannot be reached" + until
+			list = append(list, core.Obstacle{Kind: bootstrap.SilentMember, Peer: a.ID, Text: text})
 		}
 	}
-	for _, p := range listed {
-		switch a := p.Addr(); {
-		case durable && len(l.absent) < maxAbsent && !slices.ContainsFunc(l.absent, func(o id.PeerAddr) bool { return o.ID == a.ID }):
-			l.absent = append(l.absent, a)
-		case !durable && !l.svc.hasSuccessorAt(a):
-			count(a, "; unless it returns, its peer entry expires at "+humanize.Timestamp(disc.ExpiresAt(p)))
+	// A peer entry does not say whether a member has a store. Unless a hello has told, the others are taken to be like this member.
+	if onDisk := l.cfg.Engine.Durable && !l.inMemoryHistory; !onDisk {
+		for _, p := range listed {
+			count(p.Addr(), "; unless it returns, its peer entry expires at "+humanize.Timestamp(node.Disc.ExpiresAt(p)))
 		}
+		return list
 	}
-	l.absent = slices.DeleteFunc(l.absent, func(a id.PeerAddr) bool { return host.Connected(a.ID) })
 	for _, a := range l.absent {
 		count(a, "")
+	}
+	for _, p := range listed {
+		count(p.Addr(), "")
+	}
+	l.absent = absent
+	var peers []id.PeerID
+	for _, a := range absent {
+		peers = append(peers, a.ID)
+	}
+	if len(peers) > 0 { // a removed member must keep looking for the voters
+		l.expectMembers(peers)
 	}
 	return list
 }
 
-// hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without a key file.
+// hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without its key.
 func (s *Service) hasSuccessorAt(a id.PeerAddr) bool {
 	for p := range s.node.Disc.Catalog().All() {
 		if sameHost(p.Addr(), a) && (p.ID() == s.node.ID() || s.node.Host.Connected(p.ID())) {

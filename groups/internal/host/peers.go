@@ -27,9 +27,14 @@ func (l *loop) announceVoters(s *core.Status) {
 			voters = append(voters, m.Peer)
 		}
 	}
-	if !slices.Equal(voters, l.expectedVoters) {
-		l.expectedVoters = voters
-		l.svc.node.Agent.SetExpectedMembers(l.cfg.ID, voters)
+	l.expectMembers(voters)
+}
+
+// expectMembers makes discovery dial the peers for as long as they are missing.
+func (l *loop) expectMembers(peers []id.PeerID) {
+	if !slices.Equal(peers, l.expectedVoters) {
+		l.expectedVoters = peers
+		l.svc.node.Agent.SetExpectedMembers(l.cfg.ID, peers)
 	}
 }
 
