@@ -30,6 +30,9 @@ func TestForeignProcFS(t *testing.T) {
 // A process that has exited does not count as running again while its parent reaps it.
 func TestExitIsPermanent(t *testing.T) {
 	t.Parallel()
+	if thisProcess().Namespace == "" {
+		tier.Unavailable(t, "/proc does not describe the processes of this PID namespace")
+	}
 	for range 300 {
 		cmd := exec.Command(tier.Tool(t, "true"))
 		if err := cmd.Start(); err != nil {
