@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // wireErrors lists the errors that errors.Is still finds after a member has sent an error. The positions are part of the
@@ -25,6 +26,7 @@ var wireErrors = []error{
 	groups.ErrMemoryFull,
 	fault.ErrGracePeriod,
 	fault.ErrListingAborted,
+	groupformat.ErrRefusedMember,
 }
 
 // errReserved fills a position of wireErrors that must not be reused.

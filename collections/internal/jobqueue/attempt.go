@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // attempt is the outcome of one call of a job's handler.
@@ -150,8 +151,12 @@ func (a *attempt) report() {
 	}
 }
 
+// upgradeRetryDelay is the delay between the attempts to store a large result while a member runs a refused release.
+const upgradeRetryDelay = 10 * time.Second
+
 // settle calls send, which settles the job. While the queue is unavailable, settle repeats the call until the
 // lease expires or the worker is told to stop, so that a short outage does not cause the job to run again.
+// While a large result waits for the upgrade of a member, settle also extends the lease.
 func (a *attempt) settle(send func(context.Context) error) error {
 	c := a.job.claimer.Collection
 	for maybeApplied := false; ; {
@@ -161,7 +166,13 @@ func (a *attempt) settle(send func(context.Context) error) error {
 		}
 		maybeApplied = maybeApplied || errors.Is(err, groups.ErrOutcomeUnknown)
 		unavailable := fault.IsTransient(err) || errors.Is(err, context.DeadlineExceeded)
-		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.Backend.Sleep(a.workerCtx, engine.OfflineRetryDelay) {
+		delay := engine.OfflineRetryDelay
+		if errors.Is(err, groupformat.ErrRefusedMember) { // each expired lease would use an attempt, until the job is a dead letter
+			a.logger().Warn("cannot store the result of a job; retrying", "err", err)
+			delay = upgradeRetryDelay
+			unavailable = !errors.Is(a.job.Extend(a.workerCtx, delay+a.job.lease), fault.ErrLost)
+		}
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.Backend.Sleep(a.workerCtx, delay) {
 			return err
 		}
 	}

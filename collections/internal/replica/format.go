@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // Format is the level of a collection's state and commands. It only increases, with a command that has a higher
@@ -32,7 +33,7 @@ const (
 	// Format8 adds the digests of steps and UpdateEntry.
 	Format8 Format = 8
 	// Format9 adds large values; see [Command.HasLargeValue]. Only a command with such a value raises a collection to it.
-	Format9 Format = 9
+	Format9 Format = groupformat.LargeValues
 
 	// LatestFormat is the format to which all collections are converted.
 	LatestFormat = Format8

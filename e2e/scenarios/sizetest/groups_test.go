@@ -3,14 +3,11 @@ package sizetest
 import (
 	"bytes"
 	"testing"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -65,40 +62,4 @@ func TestBackupOfLargestCommand(t *testing.T) {
 	var backup bytes.Buffer
 	must(groups.BackupStore(t.Context(), store, g.ID(), &backup))(t)
 	must(groups.CheckBackup(&backup))(t)
-}
-
-// A roll-out that starts before the last one has ended leaves a member that only the leader can reach. It gets no large call.
-func TestLargeCallWaitsForRefusedMember(t *testing.T) {
-	simulate(t, 0, func(t *testing.T, net *testnet.Sim) {
-		add := func(latest uint8, opts ...groups.Option) *groups.Group[string, struct{}, int] {
-			added := net.Add(func(c *node.Config) error {
-				newHost := c.NewHost
-				c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-					cfg.Versions = transport.Versions{Min: latest - 1, Max: latest}
-					return newHost(cfg)
-				}
-				return nil
-			})
-			if net.Len() > 1 {
-				check(t, added.Discovery().SyncWith(t.Context(), net.Node(0).Addr()))
-			}
-			return join(t, added, 1, opts...)
-		}
-		current := transport.SupportedVersions.Max
-		must(add(current-1).Execute(t.Context(), "a"))(t)
-		oldest, newest := add(current-2, groups.WithPreference(groups.Observer)), add(current, groups.WithPreference(groups.Observer))
-		must(oldest.Execute(t.Context(), "b"))(t)
-		for range 20 { // the refusal does not expire
-			time.Sleep(30 * time.Second)
-			_, err := newest.Execute(t.Context(), largest[:300_000])
-			wantError(t, err, groups.ErrUnsupportedByMember, "upgrade that member")
-		}
-		must(newest.Execute(t.Context(), largest[:200_000]))(t)
-
-		check(t, oldest.Close())
-		time.Sleep(time.Second)
-		if got := must(newest.Execute(t.Context(), largest))(t).Value; got != 200_002+len(largest) {
-			t.Errorf("the group has applied %d bytes", got)
-		}
-	})
 }

@@ -1,7 +1,17 @@
 // Package groupformat lets a state machine tell its group the format of its commands, and when snapshots are worthwhile.
 package groupformat
 
-import "io"
+import (
+	"errors"
+	"io"
+)
+
+// LargeValues is the format of the commands that store large values. The releases before v0.15 skip such commands.
+const LargeValues = 9
+
+// ErrRefusedMember is the cause of the groups.ErrNotApplied for a command with the format LargeValues, while a member runs
+// a release that this node refuses.
+var ErrRefusedMember = errors.New("a member runs a release that cannot store values above 1 MiB or job results above 256 KiB")
 
 // Machine is implemented by the state machines of collections. Package groups detects it at run time, so each implementation
 // asserts it at compile time. SnapshotDue, MaxReplayBytes and Formats are called only on the first state machine, and their
