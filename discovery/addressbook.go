@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 )
 
@@ -61,6 +62,7 @@ type addressBook struct {
 type bookEntry struct {
 	Peer PeerAddr  `json:"peer"`
 	Seen time.Time `json:"seen"`
+	Name string    `json:"name,omitempty"` // lets a status name the voters that have not started since a restart
 }
 
 type bookFile struct {
@@ -119,6 +121,9 @@ func (b *bookWriter) load(book *addressBook) error {
 	d.neighbors.mu.Lock()
 	for _, e := range peers {
 		d.neighbors.contacts.Remember(e.Peer, e.Seen)
+		if d.env.Names.Name(e.Peer.ID) == "" {
+			d.env.Names.Set(e.Peer.ID, names.Clean(e.Name))
+		}
 	}
 	d.neighbors.awaitBookLocked(peers)
 	d.neighbors.mu.Unlock()
@@ -232,9 +237,9 @@ func (b *bookWriter) collect() []bookEntry {
 	for _, k := range ns.contacts.All() {
 		switch {
 		case k.Member:
-			members = append(members, bookEntry{k.Addr, now})
+			members = append(members, bookEntry{Peer: k.Addr, Seen: now})
 		case k.Origin == overlay.Remembered:
-			remembered = append(remembered, bookEntry{k.Addr, k.Seen.UTC()})
+			remembered = append(remembered, bookEntry{Peer: k.Addr, Seen: k.Seen.UTC()})
 		}
 	}
 	ns.mu.Unlock()
@@ -247,14 +252,14 @@ func (b *bookWriter) collect() []bookEntry {
 	slices.SortFunc(records, func(x, y *catalog.Record) int { return overlay.CompareDistance(self, x.Entry.Peer, y.Entry.Peer) })
 	var present []bookEntry
 	for _, r := range records[:min(len(records), maxBookPeers)] {
-		present = append(present, bookEntry{PeerEntry{r.Entry}.Addr(), now})
+		present = append(present, bookEntry{Peer: PeerEntry{r.Entry}.Addr(), Seen: now})
 	}
 
 	var out []bookEntry
 	seen := make(map[PeerID]bool)
 	for _, e := range slices.Concat(members, remembered[:half], present, remembered[half:]) {
 		if len(out) < maxBookPeers && !seen[e.Peer.ID] && len(e.Peer.Addrs) > 0 {
-			seen[e.Peer.ID] = true
+			seen[e.Peer.ID], e.Name = true, b.d.env.Names.Name(e.Peer.ID)
 			out = append(out, e)
 		}
 	}

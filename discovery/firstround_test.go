@@ -47,7 +47,7 @@ func TestFirstRoundWaitsForFirstDial(t *testing.T) {
 		"seed address":   func(o *nodeOptions, a PeerAddr) { o.peers = a.Addrs[:1] },
 		"bootstrap peer": func(o *nodeOptions, a PeerAddr) { o.pinned = []PeerAddr{a} },
 		"address book": func(o *nodeOptions, a PeerAddr) {
-			data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{a, time.Now()}}})
+			data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{Peer: a, Seen: time.Now()}}})
 			o.book = &fixedBook{data}
 		},
 		"source": func(o *nodeOptions, a PeerAddr) {
@@ -96,7 +96,7 @@ func TestSourceEndsBackoff(t *testing.T) {
 		other := w.start(nodeOptions{key: key, listen: "/memory/77"})
 		at := other.host.Addr()
 		other.stop()
-		data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{at, time.Now()}}})
+		data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{Peer: at, Seen: time.Now()}}})
 		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{funcSource(func(s agent.Node) { nodeCh <- s })}})
 		for time.Until(n.Status().Contacts[0].Next) < time.Minute {
 			time.Sleep(5 * time.Second)

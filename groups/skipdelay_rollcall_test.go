@@ -2,6 +2,7 @@ package groups_test
 
 import (
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -60,7 +61,7 @@ func TestDelayIsSkippedOnlyIfNoOtherNodeMayHaveGroup(t *testing.T) {
 			t.Run(first.name+" and "+second.name, func(t *testing.T) {
 				onLAN(t, func(l lan) {
 					for host := range members {
-						l.boot(host, peersOf(0), mosaik.WithMembers(members))
+						l.boot(host, peersOf(0), mosaik.WithMembers(members), mosaik.WithStorage(newFakeDisk()))
 					}
 					var others [2]otherNode
 					for k := range others {
@@ -76,9 +77,15 @@ func TestDelayIsSkippedOnlyIfNoOtherNodeMayHaveGroup(t *testing.T) {
 					first.prepare(others[0])
 					second.prepare(others[1])
 					all := []*counterGroup{g, l.join(l.Node(1)), l.join(l.Node(2))}
-					if first.mayHaveGroup || second.mayHaveGroup {
+					switch {
+					case first.name == "stored group" || second.name == "stored group":
+						time.Sleep(time.Minute)
+						if s := g.Status(); s.History != "" || !strings.Contains(s.Reason, "only in its store") {
+							l.t.Errorf("beside a store with the group: %v", s)
+						}
+					case first.mayHaveGroup || second.mayHaveGroup:
 						l.wantDelay(all...)
-					} else {
+					default:
 						l.wantOneHistory(500*time.Millisecond, all...)
 					}
 				})

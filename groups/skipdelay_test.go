@@ -19,10 +19,10 @@ func withRegistry(t *testing.T) mosaik.Option {
 	}
 }
 
-// bootNumbered starts n hosts with a number of members, and lets them connect.
+// bootNumbered starts n hosts with a store and a number of members, and lets them connect.
 func (l lan) bootNumbered(n, members int) {
 	for host := range n {
-		l.boot(host, peersOf(0), mosaik.WithMembers(members))
+		l.boot(host, peersOf(0), mosaik.WithMembers(members), mosaik.WithStorage(newFakeDisk()))
 	}
 	time.Sleep(10 * time.Second)
 }
@@ -69,6 +69,13 @@ func TestBootstrapDelayRemains(t *testing.T) {
 		"for one member without the registry": func(l lan) { l.wantDelay(l.join(l.Add(mosaik.WithMembers(1)))) },
 		"for one member beyond one host": func(l lan) {
 			l.wantDelay(l.join(l.boot(0, mosaik.WithMembers(1), withRegistry(l.t))))
+		},
+		"in memory beyond one host": func(l lan) {
+			for host := range 3 {
+				l.boot(host, peersOf(0), mosaik.WithMembers(3))
+			}
+			time.Sleep(10 * time.Second)
+			l.wantDelay(l.joinFirst(3)...)
 		},
 		"while an expected member is missing": func(l lan) {
 			l.bootNumbered(3, 3)

@@ -200,8 +200,7 @@ func (l *loop) namesakeObstacle() string {
 	if len(l.namesakes) == 0 {
 		return ""
 	}
-	stored := l.cfg.Engine.Target()
-	stored.Group = l.namesakes[0].id.Short()
+	stored := l.svc.target(l.namesakes[0].id, l.cfg.Storage)
 	return fmt.Sprintf("the store has %s, but the group id here is %s, so this group would start empty beside that data: %s; "+
 		"if the program is about to open that group, wait for it; to discard its data instead, stop the node and run %s",
 		l.namesakes[0], l.cfg.ID.Short(), namesakeAdvice, stored.Command("store delete DIR GROUP --yes"))

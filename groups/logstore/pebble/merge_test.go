@@ -244,7 +244,7 @@ func TestRemovedMemberKeepsWritesThatRecoveryLacks(t *testing.T) {
 	t.Parallel()
 	const removed, lagging = 3, 4
 	for remedy, follow := range map[string]func(*testing.T, *cluster){
-		`save the copy with "mosaik store backup" and discard it with "mosaik store delete"`: func(t *testing.T, cl *cluster) {
+		`save the copy with "mosaik store backup `: func(t *testing.T, cl *cluster) {
 			store, group := cl.stores[removed], inspectOnlyGroup(t, cl.stores[removed]).Group
 			var saved bytes.Buffer
 			if _, err := groups.BackupStore(t.Context(), store, group, &saved); err != nil {
@@ -260,7 +260,7 @@ func TestRemovedMemberKeepsWritesThatRecoveryLacks(t *testing.T) {
 			cl.waitInHistory(cl.groups[lagging].Status().History, removed)
 			cl.checkLines([]string{"shared", "new"}, removed, lagging)
 		},
-		`stop the nodes of that history too, and continue the copy with "mosaik store recover"`: func(t *testing.T, cl *cluster) {
+		`stop the nodes of that history too, and continue the copy with "mosaik store recover `: func(t *testing.T, cl *cluster) {
 			cl.net.Close(lagging)
 			cl.recoverStore(removed)
 			cl.restart(lagging)

@@ -88,7 +88,8 @@ func TestMoreEvidenceNeverStarts(t *testing.T) {
 		}
 		for _, add := range more {
 			after := e
-			if add(&after); starts(after) {
+			add(&after)
+			if starts(after) {
 				t.Fatalf("%+v waits, but %+v starts", e, after)
 			}
 		}
