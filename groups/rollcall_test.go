@@ -215,7 +215,7 @@ func TestListedPeerReportsStoredGroup(t *testing.T) {
 		l.Restart(0)
 		empty := l.join(l.boot(1, peersOf(0, 1)))
 		time.Sleep(time.Minute)
-		l.wantWaiting(empty, status.CodeBootstrapBlocked, lanAddress(0)+" has the group", "only in its store")
+		l.wantWaiting(empty, status.CodeBootstrapBlocked, l.Node(0).ID().Short()+") has the group", "only in its store")
 		l.wantOneHistory(10*time.Second, empty, l.join(l.Node(0)))
 		equal(l.t, "sum", query(l.t, empty, groups.Strong).Value, 7)
 	})
