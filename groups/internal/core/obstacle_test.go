@@ -94,3 +94,47 @@ func TestVanishedProposer(t *testing.T) {
 		}
 	}
 }
+
+// A member that knows of a history advises giving it up only after its members have had the time to connect, and never while a
+// connected peer has the group.
+func TestKnownHistoryAdvice(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	n := c.start("a", func(cfg *Config) { cfg.Exists = true })
+	want := func(when string, givesUp bool) {
+		t.Helper()
+		if got := strings.Contains(n.status.Reason, "give up the data"); got != givesUp {
+			t.Errorf("%s: the reason is %q", when, n.status.Reason)
+		}
+	}
+	c.advance(time.Second)
+	want("at first", false)
+	n.eng.SetObstacles(c.now, Survey{Obstacles: []Obstacle{{Kind: bootstrap.Holder}}})
+	c.advance(time.Minute)
+	want("beside a peer with the group", false)
+	n.eng.SetObstacles(c.now, Survey{})
+	c.advance(time.Second)
+	want("without it", true)
+}
+
+// A member whose obstacle ends just after a Prepare votes in that ballot.
+func TestPrepareWaitsForObstacle(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	two := func(cfg *Config) { cfg.Expect = 2 }
+	proposer := c.start("a", two)
+	voter := c.start("b", func(cfg *Config) { two(cfg); cfg.Preference = Reluctant })
+	c.bond(proposer, voter)
+	voter.eng.SetObstacles(c.now, Survey{Obstacles: []Obstacle{{Kind: bootstrap.Discovery}}})
+	c.advance(100 * time.Millisecond)
+	proposer.eng.SkipDelay(c.now)
+	c.advance(200 * time.Millisecond)
+	if proposer.status.Role != RoleUnjoined {
+		t.Fatal("the member has voted despite its obstacle")
+	}
+	voter.eng.SetObstacles(c.now, Survey{})
+	c.advance(300 * time.Millisecond)
+	if proposer.status.Role == RoleUnjoined {
+		t.Error("the ballot has not succeeded")
+	}
+}
