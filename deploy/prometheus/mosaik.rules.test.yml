@@ -203,7 +203,7 @@ tests:
             exp_annotations:
               summary: "stock: the group accepts no commands"
               description: >-
-                `mosaik groups shop` shows the reason and the missing voters. Restart them. Recover without them only if
+                `mosaik groups 'shop'` shows the reason and the missing voters. Restart them. Recover without them only if
                 they are permanently lost.
                 Manual: operate/troubleshooting.md, A group has no quorum
       - {alertname: MosaikGroupAtRisk, eval_time: 20m}
@@ -240,7 +240,7 @@ tests:
             exp_annotations:
               summary: "stock on host1: the group has histories that do not merge"
               description: >-
-                Two histories of the group both have writes, and one may serve no calls. "mosaik status" shows the
+                Two histories of the group both have writes, and one may serve no calls. `mosaik status 'shop'` shows the
                 command that merges them. If they are separate installations, give each its own network name.
                 Manual: operate/split-brain.md, Resolve a conflict
 
@@ -260,7 +260,7 @@ tests:
               summary: "stock on host1: a merge has dropped acknowledged writes"
               description: >-
                 Two histories of the group have merged, and up to 20 acknowledged writes of the losing history have no effect.
-                On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+                On disk, the note in `mosaik status 'shop'` names a copy of that history. Repeat the missing writes from it.
                 The alert ends after 24 hours.
                 Manual: operate/split-brain.md, What a merge keeps
           - exp_labels: {severity: warning, job: shop, instance: host2, network: shop, group: stock, group_id: "1"}
@@ -268,7 +268,7 @@ tests:
               summary: "stock on host2: a merge has dropped acknowledged writes"
               description: >-
                 Two histories of the group have merged, and up to 1500000 acknowledged writes of the losing history have no effect.
-                On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+                On disk, the note in `mosaik status 'shop'` names a copy of that history. Repeat the missing writes from it.
                 The alert ends after 24 hours.
                 Manual: operate/split-brain.md, What a merge keeps
       - {alertname: MosaikWritesDropped, eval_time: 3m}
@@ -390,3 +390,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="MosaikScheduleStopped", collection_id="stuck"}', value: 1}
           - {labels: '{alertname="MosaikScheduleStopped", collection_id="no-zone"}', value: 1}
+
+  - name: the commands for dead letters name the queue
+    interval: 1m
+    input_series:
+      - series: >-
+          mosaik_collections_jobs{network="shop", collection="queue -bob's mail", collection_id="1", state="failed"}
+        values: '2x10'
+    alert_rule_test:
+      - alertname: MosaikJobsSetAside
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, network: shop, collection: "queue -bob's mail", collection_id: "1"}
+            exp_annotations:
+              summary: "queue -bob's mail: the queue has failed (dead-letter) jobs"
+              description: >-
+                `mosaik queue jobs 'shop' -- '-bob'\''s mail'` lists the jobs, and the workers' logs show why they fail.
+                Retry them with `mosaik queue retry-failed 'shop' -- '-bob'\''s mail'`, or remove them with
+                `mosaik queue purge-failed 'shop' -- '-bob'\''s mail'`.
+                Manual: guide/jobs.md, Dead letters

@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: the group accepts no commands"
           description: >-
-            `mosaik groups {{ $labels.network }}` shows the reason and the missing voters. Restart them. Recover without
+            `mosaik groups '{{ $labels.network }}'` shows the reason and the missing voters. Restart them. Recover without
             them only if they are permanently lost.
             Manual: operate/troubleshooting.md, A group has no quorum
 
@@ -27,7 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: one more failure stops the group"
           description: >-
-            A voter is missing, and no other member has replaced it. `mosaik groups {{ $labels.network }}` names the
+            A voter is missing, and no other member has replaced it. `mosaik groups '{{ $labels.network }}'` names the
             voter. Restart it, or replace its host.
             Manual: operate/members.md, Replace a host
 
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: the loss of one zone can stop the group"
           description: >-
-            `mosaik groups {{ $labels.network }}` shows the zone of each member. Restore the failed zone, add a member
+            `mosaik groups '{{ $labels.network }}'` shows the zone of each member. Restore the failed zone, add a member
             in a third zone, or set the zone of the members that have none.
             Manual: operate/members.md, When the quorum depends on one zone
 
@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: only this member is offline"
           description: >-
-            `mosaik groups {{ $labels.network }}` shows the reason. The member cannot reach the leader, or the other
+            `mosaik groups '{{ $labels.network }}'` shows the reason. The member cannot reach the leader, or the other
             members reject its key or its types.
             Manual: operate/troubleshooting.md, A group does not start
 
@@ -74,7 +74,8 @@ groups:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the state differs from other members"
           description: >-
             Either the state machine is not deterministic, and reads may be wrong, or it encodes equal states
-            differently. Run "mosaik compare" for the report before you restart any member.
+            differently. Run `mosaik compare '{{ $labels.network }}'` on that host for the report before you restart
+            any member.
             Manual: operate/divergence.md, Read the report
 
       - alert: MosaikHistoryConflict
@@ -84,8 +85,8 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the group has histories that do not merge"
           description: >-
-            Two histories of the group both have writes, and one may serve no calls. "mosaik status" shows the
-            command that merges them. If they are separate installations, give each its own network name.
+            Two histories of the group both have writes, and one may serve no calls. `mosaik status '{{ $labels.network }}'`
+            shows the command that merges them. If they are separate installations, give each its own network name.
             Manual: operate/split-brain.md, Resolve a conflict
 
       - alert: MosaikWritesDropped
@@ -97,7 +98,8 @@ groups:
           description: >-
             Two histories of the group have merged, and up to {{ $value | printf "%.0f" }}
             acknowledged writes of the losing history have no effect.
-            On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+            On disk, the note in `mosaik status '{{ $labels.network }}'` names a copy of that history. Repeat the missing
+            writes from it.
             The alert ends after 24 hours.
             Manual: operate/split-brain.md, What a merge keeps
 
@@ -108,8 +110,8 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: the last backup is more than 26 hours old"
           description: >-
-            Check the job that makes the backups. `mosaik backup {{ $labels.network }} DIR` makes one now, or reports why
-            it cannot. A group that was never backed up does not cause this alert.
+            Check the job that makes the backups. `mosaik backup '{{ $labels.network }}' new-backup` makes one in that directory,
+            or reports why it cannot. A group that was never backed up does not cause this alert.
             Manual: operate/monitoring.md, Alerts
 
       - alert: MosaikTimeDiffers
@@ -120,7 +122,7 @@ groups:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the group's time differs from the node's clock"
           description: >-
             Check the host's clock. If it is right, the group's time is wrong, and so are the times of new log items and
-            of periodic jobs. `mosaik groups {{ $labels.network }}` shows the direction and the repair.
+            of periodic jobs. `mosaik groups '{{ $labels.network }}'` shows the direction and the repair.
             Manual: operate/clocks.md, When the time and a clock differ
 
       - alert: MosaikMemberStuck
@@ -130,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the member cannot fetch the state"
           description: >-
-            `mosaik groups {{ $labels.network }}` shows the error, which comes from `Restore` on this member or from
+            `mosaik groups '{{ $labels.network }}'` shows the error, which comes from `Restore` on this member or from
             `Snapshot` on the other members.
             Manual: operate/troubleshooting.md, A member cannot get the state
 
@@ -143,7 +145,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the member lags far behind"
           description: >-
-            The member's disk, state machine or link is too slow, and `mosaik status {{ $labels.network }}` names the
+            The member's disk, state machine or link is too slow, and `mosaik status '{{ $labels.network }}'` names the
             cause. Weak reads on this member are stale.
             Manual: operate/troubleshooting.md, A member is slow
 
@@ -154,7 +156,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: a state machine call hangs"
           description: >-
-            `mosaik groups {{ $labels.network }}` names the call. A state machine must not wait for other systems.
+            `mosaik groups '{{ $labels.network }}'` names the call. A state machine must not wait for other systems.
             Restart the process if the call does not return.
             Manual: operate/troubleshooting.md, A member is slow
 
@@ -186,7 +188,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: a member runs an older program"
           description: >-
-            Commands with new fields fail until the member is upgraded or removed. `mosaik groups {{ $labels.network }}`
+            Commands with new fields fail until the member is upgraded or removed. `mosaik groups '{{ $labels.network }}'`
             names the member.
             Manual: guide/types.md, New fields in commands
 
@@ -277,7 +279,7 @@ groups:
           summary: "{{ $labels.instance }}: a configured peer is unreachable"
           description: >-
             The address is wrong, a firewall blocks it, or the node at that address has another network name or secret.
-            Run `mosaik doctor {{ $labels.network }}` on this host, with the environment of the service.
+            Run `mosaik doctor '{{ $labels.network }}'` on this host, with the environment of the service.
             Manual: operate/troubleshooting.md, Nodes do not find each other
 
       - alert: MosaikRelayNearLimit
@@ -365,7 +367,7 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: damaged files are not repaired"
           description: >-
-            `mosaik groups {{ $labels.network }}` shows which kind of file is damaged. A part needs a reachable member
+            `mosaik groups '{{ $labels.network }}'` shows which kind of file is damaged. A part needs a reachable member
             with an intact copy, or a backup.
             Manual: operate/storage.md, Damage
 
@@ -430,8 +432,8 @@ groups:
         annotations:
           summary: "{{ $labels.function }}: over 5% of calls get no response"
           description: >-
-            No node serves the function, all handlers are busy, or they reject the callers. `mosaik status
-            {{ $labels.network }}` shows which. Start more nodes that serve the function.
+            No node serves the function, all handlers are busy, or they reject the callers.
+            `mosaik status '{{ $labels.network }}'` shows which. Start more nodes that serve the function.
             Manual: guide/functions.md, Load balancing
 
       # The status 504 does not count, because clients choose their timeouts.
@@ -445,7 +447,7 @@ groups:
           summary: "{{ $labels.instance }}: over 5% of HTTP requests get a server error"
           description: >-
             The route and status labels of mosaik_http_requests_total identify the requests. For 503 and 507,
-            `mosaik status {{ $labels.network }}` shows the cause. 500 is usually the error of a function.
+            `mosaik status '{{ $labels.network }}'` shows the cause. 500 is usually the error of a function.
             Manual: reference/http-api.md, Errors
 
       - alert: MosaikHTTPRequestsDenied
@@ -479,8 +481,10 @@ groups:
         annotations:
           summary: "{{ $labels.collection }}: the queue has failed (dead-letter) jobs"
           description: >-
-            `mosaik queue jobs {{ $labels.network }} NAME` lists the jobs, and the workers' logs show why they fail.
-            Retry them with `mosaik queue retry-failed`, or remove them with `mosaik queue purge-failed`.
+            {{ $queue := $labels.collection | reReplaceAll "^queue " "" | reReplaceAll "'" "'\\''" -}}
+            `mosaik queue jobs '{{ $labels.network }}' -- '{{ $queue }}'` lists the jobs, and the workers' logs show why they fail.
+            Retry them with `mosaik queue retry-failed '{{ $labels.network }}' -- '{{ $queue }}'`, or remove them with
+            `mosaik queue purge-failed '{{ $labels.network }}' -- '{{ $queue }}'`.
             Manual: guide/jobs.md, Dead letters
 
       # A plain priority queue may keep its entries indefinitely, so the queue must have had a worker.
@@ -499,7 +503,8 @@ groups:
         annotations:
           summary: "{{ $labels.collection }}: jobs wait over 10m in a queue that has had a worker, and the backlog does not shrink"
           description: >-
-            Start workers, or raise their concurrency. `mosaik queue jobs {{ $labels.network }} NAME` shows whether jobs
+            {{ $queue := $labels.collection | reReplaceAll "^queue " "" | reReplaceAll "'" "'\\''" -}}
+            Start workers, or raise their concurrency. `mosaik queue jobs '{{ $labels.network }}' -- '{{ $queue }}'` shows whether jobs
             fail or hang.
             Manual: guide/jobs.md, Monitor a queue
 
@@ -516,7 +521,8 @@ groups:
         annotations:
           summary: "{{ $labels.collection }}: a schedule is blocked, or keeps skipping its ticks"
           description: >-
-            `mosaik queue schedules {{ $labels.network }} NAME` shows the schedule and the cause. Remove a job that hangs or
+            {{ $queue := $labels.collection | reReplaceAll "^queue " "" | reReplaceAll "'" "'\\''" -}}
+            `mosaik queue schedules '{{ $labels.network }}' -- '{{ $queue }}'` shows the schedule and the cause. Remove a job that hangs or
             keeps failing, make room in the queue, or install the time zone.
             Manual: guide/jobs.md, If a schedule stops
 
@@ -566,6 +572,6 @@ groups:
         annotations:
           summary: "{{ $labels.stream }} on {{ $labels.instance }}: over 5% of items are dropped"
           description: >-
-            Consumers are slower than the producer. `mosaik streams {{ $labels.network }}` names them. Make them faster,
+            Consumers are slower than the producer. `mosaik streams '{{ $labels.network }}'` names them. Make them faster,
             or let the producer apply backpressure.
             Manual: guide/streams.md, When a consumer lags
