@@ -41,6 +41,8 @@ func decode(document []byte) (any, error) {
 		object = new(corev1.Service)
 	case "apps/v1 StatefulSet":
 		object = new(appsv1.StatefulSet)
+	case "apps/v1 Deployment":
+		object = new(appsv1.Deployment)
 	case "policy/v1 PodDisruptionBudget":
 		object = new(policyv1.PodDisruptionBudget)
 	case "batch/v1 CronJob":
@@ -200,5 +202,32 @@ func TestBackupHasDeadlines(t *testing.T) {
 	starting, active := job.StartingDeadlineSeconds, job.JobTemplate.Spec.ActiveDeadlineSeconds
 	if starting == nil || active == nil || *starting+*active >= 24*60*60 {
 		t.Error("want a starting deadline and an active deadline that add up to less than a day")
+	}
+}
+
+// The manual's Deployment can replace the StatefulSet, and keeps the key of a node when its container restarts.
+func TestDeploymentInManual(t *testing.T) {
+	page, err := os.ReadFile("../../docs/operate/deploy.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, document, _ := bytes.Cut(page, []byte("```yaml"))
+	document, _, _ = bytes.Cut(document, []byte("```"))
+	object, err := decode(document)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pod, setPod := object.(*appsv1.Deployment).Spec.Template, find[appsv1.StatefulSet](t).Spec.Template
+	if !maps.Equal(pod.Labels, setPod.Labels) {
+		t.Errorf("the pods have the labels %v, but the services select %v", pod.Labels, setPod.Labels)
+	}
+	c, volume := pod.Spec.Containers[0], pod.Spec.Volumes[0]
+	for _, v := range c.Env {
+		if !slices.ContainsFunc(setPod.Spec.Containers[0].Env, func(w corev1.EnvVar) bool { return v.String() == w.String() }) {
+			t.Errorf("the StatefulSet does not have the variable %v", &v)
+		}
+	}
+	if mount := c.VolumeMounts[0]; volume.EmptyDir == nil || mount.Name != volume.Name || !slices.Contains(c.Args, "--identity="+mount.MountPath+"/node.key") {
+		t.Error("the key file is not in an emptyDir")
 	}
 }
