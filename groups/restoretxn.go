@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/node/restoring"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // restoreTxn restores groups atomically. The store marks them as unfinished from before the first write until after the last.
@@ -36,6 +37,9 @@ func beginRestore(store logstore.Store, groups restoring.Groups) (*restoreTxn, e
 			t.added = append(t.added, group)
 		}
 		if err := t.prepare(group, interrupted); err != nil {
+			if dir := diagnose.StoreDir(store); dir != "" && errors.Is(err, ErrStored) {
+				err = fmt.Errorf("%w; use an empty directory, or remove the group with %s", err, diagnose.Command("store delete %s %s --yes", dir, group.Short()))
+			}
 			return nil, fmt.Errorf("%s: %w", names.Label(groups[group], group.Short()), err)
 		}
 	}

@@ -156,7 +156,7 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string, policy 
 // accessDenied returns the error for a collection whose members do not accept this node.
 func (s *server) accessDenied(ctx context.Context, k *kind, name string, cause error) error {
 	if what := s.requiredCredentials(ctx, k, name); what != "" {
-		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.Name, name, what)
+		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of \"mosaik web\"", k.Name, name, what)
 	}
 	return errorf(functions.PermissionDenied, "%v", cause)
 }

@@ -46,7 +46,7 @@ func (c *cut) checkComplete() error {
 	for _, o := range c.manifest.Omitted {
 		if g, ok := stored[o.ID]; ok && !c.excludes(g.Group) {
 			return fmt.Errorf("the other groups were saved, but not %s: %s; open the group, exclude it, "+
-				"or stop the node and delete the group with mosaik store delete", o.Label(), o.Reason)
+				`or stop the node and delete the group; see "mosaik store delete --help"`, o.Label(), o.Reason)
 		}
 	}
 	return nil

@@ -51,7 +51,7 @@ var (
 	// These packages are not pure as a whole, but provide types and pure functions.
 	pureImports = []string{
 		"id", "status", "tickets", "groups/logstore", "internal/net/reason", "internal/base/backoff", "internal/base/names",
-		"internal/base/panics", "internal/base/tracing",
+		"internal/base/panics", "internal/base/tracing", "internal/policy/diagnose",
 	}
 	impureImports = []string{"context", "crypto/rand", "golang.org/x/sys/...", "io/fs", "log/...", "net/...", "os/...", "syscall"}
 )

@@ -15,6 +15,7 @@ type StoredGroup struct {
 	ID       id.ID
 	Name     string // such as "log orders"; empty if the store does not record it
 	Restored bool   // the store holds a backup that no program has opened
+	Dir      string // the directory of the store; empty if it is unknown
 }
 
 // StartGroups attaches the group service, and makes it list the groups in Config.Storage. Package groups sets this variable.

@@ -265,7 +265,7 @@ export class LogClient extends ApiClient {
 	async applyToBatch(operation, { group, total, version }) {
 		const now = await this.readBatch(group);
 		if (now.version !== version) {
-			throw new Conflict("The dead letters have changed, so nothing was done. If they keep changing, stop the workers, or use “mosaik log”.",
+			throw new Conflict("The dead letters have changed, so nothing was done. If they keep changing, stop the workers, or see “mosaik log --help”.",
 				[["Before", count(total, "dead letter")], ["Now", count(now.total, "dead letter")]], now);
 		}
 		const { value } = await this.write("POST", `${failedPath(group)}/${operation}`);

@@ -245,7 +245,7 @@ export class QueueClient extends ApiClient {
 		// With a limit on results or dead letters, new ones replace old ones, and the number stays the same.
 		const arrivals = { completed: "completed", failed: "dropped" }[state];
 		if (now.total !== total || now.stats[arrivals] !== stats[arrivals]) {
-			throw new Conflict("The jobs have changed, so nothing was done. If they keep changing, pause the queue and its producers, or use “mosaik queue”.",
+			throw new Conflict("The jobs have changed, so nothing was done. If they keep changing, pause the queue and its producers, or see “mosaik queue --help”.",
 				[["Before", count(total, "job")], ["Now", count(now.total, "job")]], now);
 		}
 		const { value } = await this.write("POST", state ? `/jobs/${state}/${operation}` : "/clear");

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // The group of a deleted run-time collection keeps running while a member is down or a program has a replica. Its data is discarded
@@ -30,7 +31,8 @@ func (c *member) checkDeleted(ctx context.Context, p *proposal) error {
 	if err != nil || !deleted {
 		return err
 	}
-	return fmt.Errorf(`the %s %q has been deleted; create it again with "mosaik collection create"`, c.Kind.Name, c.Name)
+	return fmt.Errorf("the %s %q has been deleted; create it again with %s", c.Kind.Name, c.Name,
+		diagnose.Command("collection create %s %s %s", c.Local.Node.NetworkName, c.Kind.Name, c.Name))
 }
 
 // confirmNotDeleted is called after a proposal has been applied. A replica that was behind may have learned of a deletion only then.

@@ -7,6 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // admitAppends checks the appends of a proposal against replica.Log.MaxBytes, and prepares a new log for its first item. Concurrent
@@ -43,7 +44,7 @@ func (c *member) admitAppends(ctx context.Context, p *proposal) error {
 		return fault.NotApplied(fault.ErrBatchRejected)
 	default:
 		return fmt.Errorf(`collections: log %q: %w: it has no size limit that removes items, and holds at most %d MiB; `+
-			`trim it, or set that limit with KeepBytes or "mosaik log retention --keep-bytes", where 0 keeps all items`,
-			c.Name, fault.ErrLogFull, limit>>20)
+			`trim it, or set that limit with KeepBytes or by adding --keep-bytes to %s, where 0 keeps all items`,
+			c.Name, fault.ErrLogFull, limit>>20, diagnose.Command("log retention %s %s", c.Local.Node.NetworkName, c.Name))
 	}
 }

@@ -272,7 +272,7 @@ func (c *member) ApplyOption(ctx context.Context, o replica.Option) error {
 	}
 	if err == nil && !applies && stored != o.Value {
 		c.Local.NewLogger().Info("a setting that was changed at run time takes precedence over this node's option; "+
-			"change it with SetRetention, mosaik log retention or mosaik collection configure",
+			`change it with SetRetention, or see "mosaik log retention --help" and "mosaik collection configure --help"`,
 			"option", o.Setting, "value", o.Setting.Display(o.Value), "stored", o.Setting.Display(stored))
 	}
 	return err

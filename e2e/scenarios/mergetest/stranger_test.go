@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -248,7 +249,7 @@ func TestWinnerIsLost(t *testing.T) {
 				for range 2 {
 					time.Sleep(30 * time.Second)
 					copies, reason := loser.copies(), loser.status().Reason
-					if len(copies) != 1 || !strings.Contains(reason, "mosaik restore "+copies[0]+" --data") {
+					if len(copies) != 1 || !strings.Contains(reason, diagnose.Command("store restore %s %s", loser.dir, copies[0])) {
 						l.Fatalf("the host has the copies %q, and the reason %q", copies, reason)
 					}
 					if got := l.readCopy(copies[0]); !slices.Equal(got, want) {

@@ -161,8 +161,8 @@ func (j *joiner) whyRestoreBlocked() string {
 			j.cfg.PeerName(j.cfg.Self) + " with an empty data directory"
 	case lacking:
 		return "restore blocked: the group was bootstrapped without the backup on " + listPeers(old, j.cfg.PeerName) +
-			`; to start from the backup, stop all of those nodes, remove the group from their stores with "mosaik store delete", ` +
-			"and start them again; to keep their data instead, do that on the restored hosts"
+			"; to start from the backup, stop all of those nodes, remove the group from their stores with " +
+			j.cfg.Target.Command("store delete DIR GROUP --yes") + " or with their own directories, and start them again; to keep their data instead, do that on the restored hosts"
 	case len(old) > 0 && j.reportedQuorumLoss() != nil && j.hasUnjoinedQuorum():
 		// The old history cannot admit the restored members, and keeps them from bootstrapping although they are enough.
 		return "restore blocked: the old group still runs without a quorum on " + listPeers(old, j.cfg.PeerName) +

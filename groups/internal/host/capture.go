@@ -183,7 +183,7 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	case err != nil && s.recoverablyOffline():
 		problem := "the group is offline: " + g.OfflineReason(s)
 		if g.cfg.Storage.Durable() {
-			problem += `; to save this member's copy without a quorum, stop the node and run "mosaik store backup"`
+			problem += "; to save this member's copy without a quorum, stop the node and run " + g.cfg.Engine.Target.Command("store backup DIR GROUP copy.backup")
 		}
 		return leader, capture.Result{Problem: problem, Permanent: true}
 	case err != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // Changing the key, the state machine signature or the validators changes the group ID, while the store keeps the
@@ -194,7 +195,7 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 		}
 	}
 	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {
-		s.log.Warn("the store holds "+describeOrphans(orphans), "groups", orphans)
+		s.log.Warn("the store holds "+describeOrphans(store, orphans), "groups", orphans)
 	}
 }
 
@@ -205,13 +206,14 @@ func (gs *groupStore) orphanNote() string {
 	if len(others) == 0 || mayStillJoin {
 		return ""
 	}
-	return "the store holds " + describeOrphans(others)
+	return "the store holds " + describeOrphans(gs.cfg.Storage, others)
 }
 
 // describeOrphans describes groups that this node has not joined and what to do about them.
-func describeOrphans(orphans []inventoryEntry) string {
+func describeOrphans(store logstore.Store, orphans []inventoryEntry) string {
+	first := diagnose.Target{Group: orphans[0].id.Short(), Store: diagnose.StoreDir(store)}
 	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
 		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
-		"With the node stopped, mosaik store list shows these groups, and mosaik store delete removes an unneeded group",
-		humanize.Count(len(orphans), "group"), orphans[0])
+		"With the node stopped, %s shows these groups, and %s removes that group if it is not needed",
+		humanize.Count(len(orphans), "group"), orphans[0], first.Command("store list DIR"), first.Command("store delete DIR GROUP --yes"))
 }

@@ -152,7 +152,7 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
 		causes = append(causes, g.svc.separationCauses(s.Missing)...)
 	}
-	next := quorumNextStep(s, rejected)
+	next := g.quorumNextStep(s, rejected)
 	if len(causes) > 0 {
 		next = reason.Reason{Code: causes[0].Code}
 	}
@@ -188,7 +188,7 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 
 // quorumNextStep explains how the group will regain its quorum. It does not advise a recovery while voters are running
 // and are rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
-func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
+func (g *Group) quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 	if s.Code != status.CodeQuorumLost {
 		return reason.Reason{Text: s.NextStep}
 	}
@@ -206,7 +206,7 @@ func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 			return reason.New(status.CodeGroupSecretMismatch, remedy(r.Code))
 		}
 	}
-	return reason.Reason{Text: s.NextStep + ` or run "mosaik recover"`}
+	return reason.Reason{Text: s.NextStep + " or run " + g.cfg.Engine.Target.Command("recover NETWORK GROUP")}
 }
 
 // inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in the given group.
@@ -245,7 +245,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Addf(status.CodeTransferStalled, "this member has lost %s of the state to damaged or missing files, and needs another member with an intact copy",
 			humanize.Count(n, "part"))
 	}
-	notes = append(notes, s.damageNote(g.cfg.Engine.Snapshots)...)
+	notes = append(notes, s.damageNote(g.cfg.Engine.Snapshots, g.cfg.Engine.Target)...)
 	notes.Add(status.CodeRestoreDiscarded, s.discardedBackupNote(g.cfg.Engine.Backup))
 	notes.Add(status.CodeUnjoinedGroups, g.store.orphanNote())
 	if s.Mismatch != "" {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
@@ -127,7 +128,7 @@ func (d *damage) refresh(g *Group) bool {
 func (s *State) damagedFiles() int { return s.DamagedParts + s.DamagedLogFiles }
 
 // damageNote describes damaged entry files and snapshots. canPurge reports whether the state machine supports snapshots.
-func (s *State) damageNote(canPurge bool) (notes reason.List) {
+func (s *State) damageNote(canPurge bool, target core.Target) (notes reason.List) {
 	if s.DamagedLogFiles == 0 {
 		return nil
 	}
@@ -135,6 +136,7 @@ func (s *State) damageNote(canPurge bool) (notes reason.List) {
 	if !canPurge {
 		remedy = "it cannot replace them, because the state machine is not a Snapshotter"
 	}
-	notes.Addf(status.CodeDataDamaged, "this member has %s in its log or its snapshots; %s", humanize.Count(s.DamagedLogFiles, "damaged file"), remedy)
+	notes.Addf(status.CodeDataDamaged, "this member has %s in its log or its snapshots; %s; if this note stays and other members have the group, stop the node and run %s",
+		humanize.Count(s.DamagedLogFiles, "damaged file"), remedy, target.Command("store delete DIR GROUP --yes"))
 	return notes
 }

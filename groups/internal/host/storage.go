@@ -272,14 +272,7 @@ func (gs *groupStore) delete() {
 		}
 	}
 	if err != nil {
-		gs.logger.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
+		gs.logger.Warn("cannot delete all stored data of a group that was left; stop the node and run "+
+			gs.cfg.Engine.Target.Command("store delete DIR GROUP --yes"), "err", err)
 	}
-}
-
-// storeDir returns the directory that the command "mosaik store" takes for a store, or an empty string if it is unknown.
-func storeDir(store logstore.Store) string {
-	if s, ok := store.(interface{ Dir() string }); ok {
-		return s.Dir()
-	}
-	return ""
 }

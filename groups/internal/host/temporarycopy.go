@@ -123,7 +123,7 @@ func (c *mergeCopies) restoreAdvice(s *State) []string {
 	if path == "" {
 		return nil
 	}
-	return []string{diagnose.RestoreMergeCopy(c.store.cfg.ID, path)}
+	return []string{diagnose.RestoreMergeCopy(c.store.svc.target(c.store.cfg.ID, c.store.cfg.Storage), path)}
 }
 
 // keptCopyNote reports the temporary copy of a member whose merge has not completed: the member has no leader, or is online in a history

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 func init() { node.StartGroups = startWithInventory }
@@ -58,7 +59,7 @@ func (s *Service) unjoinedGroups(onlyRestored bool) (out []node.StoredGroup) {
 				continue
 			}
 			if !g.deletedFrom(inv.store) {
-				out = append(out, node.StoredGroup{ID: cmp.Or(g.note.ID, g.id), Name: g.note.Name, Restored: g.note.Restored})
+				out = append(out, node.StoredGroup{ID: cmp.Or(g.note.ID, g.id), Name: g.note.Name, Restored: g.note.Restored, Dir: diagnose.StoreDir(inv.store)})
 			}
 		}
 	}
@@ -74,8 +75,10 @@ func (s *Service) unusedRestoreNote() string {
 	if len(unused) == 0 {
 		return ""
 	}
+	first := diagnose.Target{Group: unused[0].ID.Short(), Store: unused[0].Dir}
 	return fmt.Sprintf("the store holds %s that no program has opened, such as %s: use the same names, secrets and ticket validators "+
-		"as the service that was backed up", humanize.Count(len(unused), "restored group"), names.Label(unused[0].Name, unused[0].ID.Short()))
+		"as the service that was backed up; if that group is not needed, stop the node and run %s",
+		humanize.Count(len(unused), "restored group"), names.Label(unused[0].Name, first.Group), first.Command("store delete DIR GROUP --yes"))
 }
 
 // listStored returns the groups in the node's stores that no running group uses, and that have no successor. omitUnused

@@ -14,7 +14,7 @@ func checkNoRestore(fs vfs.FS, dir string) error {
 	entries, _ := fs.List(dir) // the next steps report an unreadable directory
 	temp := dir + restoring.DirSuffix
 	if _, err := fs.Stat(temp); err == nil && len(entries) == 0 {
-		return fmt.Errorf(`%w; repeat "mosaik restore", or remove %s to start without the backup`, restoring.ErrUnfinished, temp)
+		return fmt.Errorf(`%w; repeat the restore, or remove %s to start without the backup`, restoring.ErrUnfinished, temp)
 	}
 	const name = "store" // the subdirectory that the command creates
 	if fs.PathBase(dir) == name && slices.Equal(entries, []string{name}) {

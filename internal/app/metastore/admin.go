@@ -11,6 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -298,7 +300,8 @@ func (s *Store) awaitApplied(ctx context.Context, m *recordMap, key Key, revisio
 		return r.Applied >= revision
 	})
 	if err != nil {
-		return r, fmt.Errorf("%w: the change of the %v is recorded, and the nodes keep trying to apply it; their logs and \"mosaik status\" show why they cannot", groups.ErrOutcomeUnknown, key)
+		return r, fmt.Errorf("%w: the change of the %v is recorded, and the nodes keep trying to apply it; their logs and %s show why they cannot",
+			groups.ErrOutcomeUnknown, key, diagnose.Command("status %s", node.Of(s.net).NetworkName))
 	}
 	return r, nil
 }

@@ -1,7 +1,6 @@
 package metastore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +9,14 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 // This file decides when the local copy of a collection belongs to a deleted collection.
 
 var errDeletedElsewhere = errors.New("the collection is deleted, but " + MapName + " has no record that the deletion covers this node's copy, " +
-	`which stays in the store; stop the node, save the copy with "mosaik store backup", and discard it with "mosaik store delete"`)
+	"which stays in the store")
 
 // removeObsolete deletes the local copy if the definition r has outlived it. It may give r a new epoch.
 func (w *worker) removeObsolete(ctx context.Context, r *record) error {
@@ -64,8 +64,13 @@ func (w *worker) setAside() error {
 	w.close()
 	s := w.keeper.store
 	all, err := node.Of(s.net).LoadStoredGroups()
-	if err != nil || slices.Contains(all, s.groupOf(w.key)) {
-		return cmp.Or(err, errDeletedElsewhere)
+	if err != nil {
+		return err
+	}
+	if group := s.groupOf(w.key); slices.Contains(all, group) {
+		target := diagnose.Target{Group: group.Short(), Store: diagnose.StoreDir(node.Of(s.net).Storage)}
+		return fmt.Errorf("%w; stop the node, save the copy with %s, and discard it with %s", errDeletedElsewhere,
+			target.Command("store backup DIR GROUP copy.backup"), target.Command("store delete DIR GROUP --yes"))
 	}
 	return w.keeper.epochs.set(w.key, 0)
 }

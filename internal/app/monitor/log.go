@@ -36,21 +36,21 @@ func (v *view) logFindings() (out []finding) {
 				f.Text, f.plural = f.subject+" is full or almost full of unread items", "logs are full or almost full of unread items"
 			}
 			f.node, f.resolveDelay = g.Leader, shortGrace
-			v.setCause(&f, status.CodeLogConsumerBehind, consumers[at].Warning())
+			v.setCollectionCause(&f, status.CodeLogConsumerBehind, consumers[at].Warning(), g.Collection, &consumers[at])
 			out = append(out, f)
 		}
 		if at := slices.IndexFunc(consumers, func(c status.LogConsumer) bool { return c.Note != "" }); at >= 0 {
 			f := v.groupFinding(g, "log-workers-limited", diagnose.Warn)
 			f.Text, f.plural = f.subject+" has a worker group that needs attention", "logs have worker groups that need attention"
 			f.node, f.resolveDelay = g.Leader, shortGrace
-			v.setCause(&f, status.CodeLogWorkersLimited, consumers[at].Note)
+			v.setCollectionCause(&f, status.CodeLogWorkersLimited, consumers[at].Note, g.Collection, &consumers[at])
 			out = append(out, f)
 		}
 		if worst := slices.MaxFunc(consumers, func(a, b status.LogConsumer) int { return cmp.Compare(a.Lost, b.Lost) }); worst.Lost > 0 {
 			f := v.groupFinding(g, "log-items-lost", diagnose.Error)
 			f.Text, f.plural = f.subject+" has a consumer that has lost items", "logs have consumers that have lost items"
 			f.node = g.Leader
-			v.setCause(&f, status.CodeLogItemsLost, worst.Warning())
+			v.setCollectionCause(&f, status.CodeLogItemsLost, worst.Warning(), g.Collection, &worst)
 			out = append(out, f)
 		}
 	}

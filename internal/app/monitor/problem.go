@@ -219,11 +219,13 @@ func (v *view) addNote(out []finding, code status.Code, note string, from id.Pee
 	r := diagnose.ForNote(code)
 	f := finding{delay: shortGrace, resolveDelay: shortGrace, discriminator: r.Title}
 	f.Kind, f.Level = r.Kind, r.Level
-	v.setCause(&f, code, note)
 	if r.Kind == diagnose.OtherKind {
 		f.discriminator = note
 	}
-	if g != nil {
+	if g == nil {
+		v.setCause(&f, code, note)
+	} else {
+		v.setCollectionCause(&f, code, note, g.Collection, nil)
 		f.About = []string{aboutGroup(g.ID)}
 		f.discriminator += f.About[0]
 		f.incident = v.incidents.Explaining(&g.Group, code)
@@ -392,8 +394,7 @@ func (v *view) functionFindings() (out []finding) {
 			w.Kind, w.plural = "function-fails", "functions fail often"
 			w.Text = fmt.Sprintf("%s fails in %.0f %% of the calls on %s", name, 100*fn.FailRate/fn.Rate, node)
 			w.Why = "the function returns " + formatRate(fn.FailRate) + " errors per second"
-			w.Todo = fmt.Sprintf(`Check the errors in the callers' logs, or call the function with "mosaik call %s %s".`,
-				diagnose.ShellQuote(v.network), diagnose.ShellQuote(name))
+			w.Todo = "Check the errors in the callers' logs, or call the function with " + diagnose.Command("call %s %s", v.network, name) + "."
 			w.resolved = "the error rate of " + name + " on " + node + " is back to normal"
 			out = append(out, w)
 		}

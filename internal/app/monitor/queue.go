@@ -66,8 +66,8 @@ func (v *view) queueFindings() (out []finding) {
 		f.plural, f.delay, f.resolveDelay = "queues are not draining", 2*shortGrace, shortGrace
 		f.Text, f.node = f.subject+" is not draining", g.Leader
 		f.resolved, f.resolvedPlural = f.subject+" is draining again", "queues are draining again"
-		v.setCause(&f, status.CodeQueueNotDraining, fmt.Sprintf("it has %s, the oldest has waited %s, and workers hold %s",
-			humanize.Count(jobs.Ready, "ready job"), humanize.Duration(jobs.OldestReadyAge()), humanize.Count(jobs.Taken, "job")))
+		v.setCollectionCause(&f, status.CodeQueueNotDraining, fmt.Sprintf("it has %s, the oldest has waited %s, and workers hold %s",
+			humanize.Count(jobs.Ready, "ready job"), humanize.Duration(jobs.OldestReadyAge()), humanize.Count(jobs.Taken, "job")), g.Collection, nil)
 		out = append(out, f)
 	}
 	return out
@@ -80,22 +80,25 @@ func (v *view) jobFindings() (out []finding) {
 		if !g.Online {
 			continue
 		}
+		var failing *status.LogConsumer // a worker group with dead letters
 		add := func(code status.Code, what, reason string) {
 			f := v.groupFinding(g, string(code), diagnose.Warn)
 			f.Text, f.plural = f.subject+" has "+what, "collections have "+what
 			f.node, f.resolveDelay = g.Leader, shortGrace
-			v.setCause(&f, code, reason)
+			v.setCollectionCause(&f, code, reason, g.Collection, failing)
 			out = append(out, f)
 		}
 		jobs := g.Collection.Jobs
 		if log := g.Collection.Log; log != nil {
 			for _, c := range log.Consumers {
 				jobs.Failed += c.Failed
+				if failing == nil && c.Failed > 0 {
+					failing = &c
+				}
 			}
 		}
 		if jobs.Failed > 0 {
 			add(status.CodeDeadLetters, "dead letters", humanize.Count(jobs.Failed, "job")+" failed and will not be retried")
-			out[len(out)-1].Todo = diagnose.DeadLetters(v.network, g.Collection)
 		}
 		if jobs.BlockedSchedules > 0 {
 			add(status.CodeScheduleBlocked, "blocked schedules", "it cannot enqueue the jobs of "+humanize.Count(jobs.BlockedSchedules, "schedule"))

@@ -58,7 +58,12 @@ func newView(s *State, responses []status.Node) *view {
 
 // setCause sets the cause of a finding, and the advice for it.
 func (v *view) setCause(f *finding, code status.Code, reason string) {
-	advice := diagnose.ForReason(code, reason)
+	v.setCollectionCause(f, code, reason, status.Collection{}, nil)
+}
+
+// setCollectionCause is like setCause for a finding about a collection. consumer is the affected consumer of a log, or nil.
+func (v *view) setCollectionCause(f *finding, code status.Code, reason string, c status.Collection, consumer *status.LogConsumer) {
+	advice := diagnose.ForReason(code, reason).About(c, consumer)
 	if v.adviceText[advice] == "" {
 		v.adviceText[advice] = advice.Text(v.network, v.groups...)
 	}

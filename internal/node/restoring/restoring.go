@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // DirSuffix is appended to the directory of a new store until its restore has finished.
@@ -97,8 +98,10 @@ func Check(store logstore.Store) error {
 		return err
 	}
 	first := slices.MinFunc(slices.Collect(maps.Keys(all)), id.ID.Compare)
-	return fmt.Errorf(`%w for %s, such as %s; repeat the restore, or abandon it: "mosaik store list" shows these groups, `+
-		`and "mosaik store delete" removes them`, ErrUnfinished, humanize.Count(len(all), "group"), names.Label(all[first], first.Short()))
+	target := diagnose.Target{Group: first.Short(), Store: diagnose.StoreDir(store)}
+	return fmt.Errorf("%w for %s, such as %s; repeat the restore, or abandon it: run %s, and repeat that for each such group that %s shows",
+		ErrUnfinished, humanize.Count(len(all), "group"), names.Label(all[first], target.Group),
+		target.Command("store delete DIR GROUP --yes"), target.Command("store list DIR"))
 }
 
 // hasHistory reports whether a node has started a group. It returns false if the log cannot be opened.

@@ -11,7 +11,22 @@ const replaceVoter = "If a voter is permanently lost, start a new node, which re
 // resolveDeadLetters ends the advice for dead letters.
 const resolveDeadLetters = "Fix the cause, and then retry or purge them."
 
-// advice has an entry for every code of package status.
+// Templates of commands. The first one stands for the commands that recover the affected groups.
+const (
+	recoverTemplate    = `"mosaik recover NETWORK GROUP"`
+	recoverAllTemplate = `"mosaik recover NETWORK --all"`
+	queueDeadLetters   = `"mosaik queue jobs NETWORK NAME --state failed --json"`
+	logDeadLetters     = `"mosaik log failed NETWORK NAME CONSUMER --json"`
+)
+
+// runDoctor ends the advice that has the field Connectivity.
+const runDoctor = `Run "mosaik doctor NETWORK" on the affected hosts to check the connection.`
+
+// unmetRequirement is the advice for a peer that a program has not selected.
+var unmetRequirement = Advice{Action: `Compare the tags that the program requires with the tags of the nodes, which "mosaik peers NETWORK" shows.`}
+
+// advice has an entry for every code of package status. A command may use only the placeholders that [Advice.Text] replaces. One
+// that needs the directory of a store belongs into the node's reason or note.
 var advice = map[status.Code]Advice{
 	status.CodeUnknown: {
 		Action:       "Check the log of the node.",
@@ -26,7 +41,7 @@ var advice = map[status.Code]Advice{
 	status.CodeQuorumLost: {
 		Action: "Restart the missing voters with their keys and data. If they are permanently lost, keep the other members running, " +
 			`and run "mosaik recover NETWORK GROUP" on the host of one that has the data. The command reports what may be lost. ` +
-			`For a stopped node with a store, use "mosaik store recover DIR".`,
+			`For a stopped node with a store, see "mosaik store recover --help".`,
 		Connectivity: true,
 	},
 	status.CodeRecovering: wait,
@@ -40,7 +55,7 @@ var advice = map[status.Code]Advice{
 		Connectivity: true,
 	},
 	status.CodeLogConflict: {
-		Action: `Back up the store of this member. Then delete its log with "mosaik store delete" and restart the node.`,
+		Action: "Stop the node, back up the group and delete its log with the commands in the reason, and start the node again.",
 	},
 	status.CodeDiskStalled: {
 		Action: "Check the disk of the affected host: its free space, its load and the kernel log. Replace the host if " +
@@ -54,7 +69,8 @@ var advice = map[status.Code]Advice{
 	status.CodeCatchingUp:    wait,
 	status.CodeBootstrapping: wait,
 	status.CodeTooFewMembers: {
-		Action:       "Start the missing members. The group starts when more than half of the expected members are connected, and a group in memory needs half of them at all times.",
+		Action: "Start the missing members. The group starts when more than half of the expected members are connected, and a group in memory needs half of them at all times. " +
+			"A StatefulSet needs podManagementPolicy: Parallel, because OrderedReady starts no further pod until the first one is ready.",
 		Connectivity: true,
 	},
 	status.CodeMembersUnknown: {
@@ -70,14 +86,14 @@ var advice = map[status.Code]Advice{
 			"move their data directories away, and restore the same backup on all hosts.",
 	},
 	status.CodeBootstrapBlocked: {
-		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, remove " +
-			"them from the lists of peers and restart, or start one node with groups.BootstrapAlone(). " +
-			`If the reason names only lost members, "mosaik recover NETWORK GROUP" starts the group without their data.`,
+		Action: "Start the nodes that the reason names, open the group on them, or correct their settings. If they are permanently lost, " +
+			`run "mosaik recover NETWORK GROUP", which starts the group empty. It ends the wait for lost members and, with a number of members, ` +
+			"for silent seeds. Without that number, remove the lost hosts from the lists of peers and restart.",
 		Connectivity: true,
 	},
 	status.CodeHistoryUnreachable: {
 		Action: `Start a node that has the group's data, and recover it with "mosaik recover NETWORK GROUP" if it has no quorum. If ` +
-			`the data is permanently lost, restore a backup, or stop the waiting nodes and run "mosaik store delete DIR GROUP --yes". ` +
+			"the data is permanently lost, restore a backup, or stop the waiting nodes and delete the group from their stores with the command in the reason. " +
 			"A waiting node without a store only needs a restart.",
 		Connectivity: true,
 	},
@@ -90,7 +106,8 @@ var advice = map[status.Code]Advice{
 		Action: "Fix the error that the reason names. The member cannot read the backup or the previous group.",
 	},
 	status.CodeRemoved: {
-		Action:       "Start another member of the group, so that this node can rejoin it.",
+		Action: "Start another member of the group, so that this node can rejoin it. If all members are running and are removed, " +
+			"as after a rollback of all data directories, the reason names the command that continues from a store.",
 		Connectivity: true,
 	},
 	status.CodeUpgradePending: {
@@ -125,7 +142,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeDataDamaged: {
 		Action: "Check the disk and the kernel log of the host. If the note stays, back up the group, stop the node, and " +
-			`remove the group with "mosaik store delete". The other members then send the state.`,
+			"remove the group with the command in the note. The other members then send the state.",
 	},
 	status.CodeZoneHoldsQuorum: {
 		Action: "Run members that can vote in at least three zones, and set MOSAIK_ZONE or --zone on all of them. If some " +
@@ -216,16 +233,16 @@ var advice = map[status.Code]Advice{
 			"started empty, move their data directories away, and restore the same backup on all hosts.",
 	},
 	status.CodeRestoreUnused: {
-		Action: `Open each group in a program, with a flag of "mosaik node", or with "mosaik collection create". ` +
-			`If a group is not needed, stop the node and remove it with "mosaik store delete".`,
+		Action: `Open each group in a program, with a flag of "mosaik node", or as a run-time collection; see "mosaik collection create --help". ` +
+			"If a group is not needed, stop the node and remove the group with the command in the note.",
 	},
 	status.CodeUnjoinedGroups: {
 		Action: "No action is needed if the program is still starting. Otherwise stop the node and list the groups with " +
-			`"mosaik store list".`,
+			"the command in the note.",
 	},
 	status.CodeTimeBehind: {
-		Action: `Check this host's clock. If it is right, run "mosaik advance-time", which makes all data older by the ` +
-			"difference. See docs/operate/clocks.md.",
+		Action: `Check this host's clock. If it is right, run "mosaik advance-time NETWORK" on it. With --yes, the command ` +
+			"makes all data older by the difference. See docs/operate/clocks.md.",
 	},
 	status.CodeTimeAhead: {
 		Action: "Check this host's clock. If it is right, the group's time is wrong and cannot be set back: copy the " +
@@ -256,7 +273,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeNotAllowed: {
 		Action: `Give the node a valid ticket, or restore the issuer's key in the key file. ` +
-			`"mosaik ticket inspect" with --keys and --audience shows why a ticket is rejected.`,
+			`With your files and audience, "mosaik ticket inspect node.jwt --keys ops.key.pub --audience orders" shows why a ticket is rejected.`,
 	},
 	status.CodeDuplicateKey: {
 		Action: "Stop the node that was started from a copy of the other node's directory, and give it its own directory.",
@@ -306,7 +323,7 @@ var advice = map[status.Code]Advice{
 			"the IP address of a DHT node in MOSAIK_DHT_ROUTERS, or the address of another node in MOSAIK_PEERS.",
 	},
 	status.CodeDHTNotAnnounced: {
-		Action: `Run "mosaik dht" on the host, or give its address to the other nodes in MOSAIK_PEERS.`,
+		Action: `Run "mosaik dht NETWORK" on the host, or give its address to the other nodes in MOSAIK_PEERS.`,
 	},
 	status.CodeRegistryUnusable: {
 		Action: "Restrict the directory to its owner (chmod 700), or set MOSAIK_REGISTRY to another directory for all " +
@@ -387,8 +404,8 @@ var advice = map[status.Code]Advice{
 			"OnlineWhen(AtLeast(0)).",
 	},
 	status.CodeNoProducer: {
-		Action: `Start a node that produces the stream. If such a node is running, compare the stream names with "mosaik ` +
-			`streams". If the stream is not needed, stop its consumers.`,
+		Action: `Start a node that produces the stream. If such a node is running, compare the stream names with ` +
+			`"mosaik streams NETWORK". If the stream is not needed, stop its consumers.`,
 	},
 	status.CodeConditionUnmet: {
 		Action: "Start more nodes at the other end of the stream, or change the OnlineWhen condition.",
@@ -424,37 +441,39 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeQueueNotDraining: {
-		Action: `Start workers, or raise their concurrency. If workers are running, "mosaik queue jobs" shows whether ` +
+		Action: `Start workers, or raise their concurrency. If workers are running, "mosaik queue jobs NETWORK NAME" shows whether ` +
 			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
 	},
 	status.CodeDeadLetters: {
-		Action: `Read their errors with "mosaik queue jobs NETWORK NAME --state failed --json", or for a log with ` +
-			`"mosaik log failed NETWORK NAME GROUP --json". ` + resolveDeadLetters,
+		Action: "Read their errors with " + queueDeadLetters + ", or for a log with " + logDeadLetters + ". " + resolveDeadLetters,
 	},
 	status.CodeScheduleBlocked: {
-		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, resolve dead letters, or raise the queue's bound or quota.` +
+		Action: `In "mosaik queue schedules NETWORK NAME", their next tick is in the past. Start workers, remove jobs, resolve dead letters, or raise the queue's bound or quota.` +
 			` If it shows an unknown time zone, install that zone and restart the node.`,
 	},
 	status.CodeResultsDropped: {
-		Action: `Return smaller results, keep them for a shorter time, or raise the limit with "mosaik queue policy --max-result-bytes".`,
+		Action: `Return smaller results, keep them for a shorter time, or raise the limit. "mosaik queue policy NETWORK NAME" shows it, ` +
+			"and changes it with --max-result-bytes.",
 	},
 	status.CodeLogConsumerBehind: {
-		Action: `Start the consumer, make it faster, or raise the limits with "mosaik log retention". If it is no longer needed, delete it with "mosaik log forget". ` +
+		Action: `Start the consumer, make it faster, or raise the limits. "mosaik log retention NETWORK NAME" shows them, and changes them with ` +
+			`--keep-bytes and --keep-for. If the consumer is no longer needed, delete it with "mosaik log forget NETWORK NAME --cursor CONSUMER". ` +
 			"In a log that keeps unread items, also resolve its dead letters.",
 	},
 	status.CodeLogNearLimit: {
 		Action: "Set the size beyond which the log removes its oldest items, with KeepBytes or --keep-bytes; 0 keeps all items. Or trim the log.",
 	},
 	status.CodeLogItemsLost: {
-		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek". ` +
+		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek NETWORK NAME POSITION --cursor CONSUMER". ` +
+			"A worker group then loses its claimed items and dead letters. " +
 			"To prevent further losses, raise the log's retention, or MaxFailed if dead letters were dropped.",
 	},
 	status.CodeLogWorkersLimited: {
-		Action: `Find out why the oldest item fails or hangs, resolve the dead letters that "mosaik log failed" lists, ` +
+		Action: `Find out why the oldest item fails or hangs, resolve the dead letters that "mosaik log failed NETWORK NAME CONSUMER" lists, ` +
 			"and check that the items have the field of OrderBy.",
 	},
 	status.CodeSourcesNearLimit: {
-		Action: `List the sources with "mosaik KIND sources", and delete those of finished producers with "mosaik KIND delete-source".`,
+		Action: `List the sources with "mosaik KIND sources NETWORK NAME", and delete those of finished producers; see "mosaik KIND delete-source --help".`,
 	},
 	status.CodeHandlerOverdue: {
 		Action: "The node's log names the jobs. Make the handler return when its context is done, and restart the program to release them.",
@@ -463,10 +482,10 @@ var advice = map[status.Code]Advice{
 		Action: "This is expected after a crash or a seek. To rebuild the target, delete the source in it and seek again.",
 	},
 	status.CodeQueueBlocked: {
-		Action: `Fix the cause of the failures and run "mosaik queue retry-failed", or remove the dead letters with "mosaik queue purge-failed".`,
+		Action: `Fix the cause of the failures and run "mosaik queue retry-failed NETWORK NAME", or remove the dead letters with "mosaik queue purge-failed NETWORK NAME".`,
 	},
 	status.CodeDeadLettersDropped: {
-		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,
+		Action: `Retry or purge dead letters earlier, or raise the limit. "mosaik queue policy NETWORK NAME" shows it, and changes it with --max-failed.`,
 	},
 }
 

@@ -3,11 +3,12 @@
 //
 // advice.go holds the table. lag.go combines the notes of lagging members, and cause.go the reports of groups that have
 // a common cause. gone.go finds the members that have left the network. recover.go builds the commands that
-// recover or restore groups.
+// recover or restore groups, and command.go formats all other commands.
 package diagnose
 
 import (
-	"slices"
+	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/status"
@@ -27,14 +28,22 @@ const (
 
 // Advice is the remedy for a code.
 type Advice struct {
-	// Action is what an operator should do, in complete sentences.
+	// Action is what an operator should do, in complete sentences. Its commands have placeholders, which [Advice.Text] replaces.
 	Action string
 	// Transient is true if the condition normally clears without an operator.
 	Transient bool
 	// Connectivity is true if the network between the nodes may be the cause, so that "mosaik doctor" can find out more.
 	Connectivity bool
 
-	code status.Code // set by For
+	code    status.Code // set by For
+	subject subject     // set by About
+}
+
+// subject holds the arguments of the commands for a collection.
+type subject struct {
+	kind, name             string
+	consumer, consumerKind string // of a log
+	position               string // the consumer's first item that the log still has
 }
 
 // For returns the advice for a code. It returns general advice for an empty or unknown code.
@@ -46,36 +55,60 @@ func For(code status.Code) Advice {
 	return advice[status.CodeUnknown]
 }
 
-// Text returns the action, followed by the "mosaik doctor" command for the named network if that command can help.
+// About returns the advice for a problem of a collection. consumer is the affected consumer of a log, or nil. Advice whose commands
+// name no collection is returned unchanged, so it is equal for all collections.
+func (a Advice) About(c status.Collection, consumer *status.LogConsumer) Advice {
+	if !strings.Contains(a.Action, " NETWORK NAME") {
+		return a
+	}
+	a.subject = subject{kind: c.Kind, name: c.Name}
+	if consumer != nil {
+		a.subject.consumer, a.subject.consumerKind, a.subject.position = consumer.Name, consumer.Kind, "oldest"
+		if consumer.Offset > c.Log.Oldest { // The consumer must not repeat the items before its offset.
+			a.subject.position = strconv.FormatUint(consumer.Offset, 10)
+		}
+	}
+	if a.code == status.CodeDeadLetters {
+		command := queueDeadLetters
+		if consumer != nil {
+			command = logDeadLetters
+		}
+		a.Action = "Read their errors with " + command + ". " + resolveDeadLetters
+	}
+	return a
+}
+
+var commandTemplate = regexp.MustCompile(`"mosaik [^"]+"`)
+
+// Text returns the action with the commands for the named network, followed by the "mosaik doctor" command if that can help.
 //
 // groups are all groups that [status.Merge] has returned. If the action recommends a recovery for some of them, further lines
 // have the commands for it. Callers must not wrap or indent those lines, because that could change a quoted name.
 func (a Advice) Text(network string, groups ...status.Group) string {
 	text, commands := a.Action, ""
-	if strings.Contains(text, recoverTemplate) {
+	if strings.Contains(text, recoverTemplate) && len(groups) > 0 {
+		command := "the command below"
 		commands = recoverCommands(a.code, network, groups)
-	}
-	if commands != "" {
-		text = strings.Replace(text, recoverTemplate, `"mosaik recover"`, 1)
+		if commands == "" { // Only single members report the code.
+			command = recoverAllTemplate
+		}
+		text = strings.Replace(text, recoverTemplate, command, 1)
 	}
 	if a.Connectivity {
-		text += ` Run "mosaik doctor ` + ShellQuote(network) + `" on the affected hosts to check the connection.`
+		text += " " + runDoctor
 	}
+	s := a.subject
+	if s.consumerKind == "workers" {
+		text = strings.ReplaceAll(text, "--cursor CONSUMER", "--workers CONSUMER")
+	}
+	text = commandTemplate.ReplaceAllStringFunc(text, func(template string) string {
+		return namedCommand(strings.TrimPrefix(strings.Trim(template, `"`), "mosaik "),
+			map[string]string{"NETWORK": network, "KIND": s.kind, "NAME": s.name, "CONSUMER": s.consumer, "POSITION": s.position})
+	})
 	if commands != "" {
 		text += " Without --yes, the following command only prints its plan."
 	}
 	return text + commands
-}
-
-// DeadLetters returns the advice for [status.CodeDeadLetters], with the command for one queue or log of the named network.
-func DeadLetters(network string, c status.Collection) string {
-	command := "queue jobs " + ShellQuote(network) + " " + ShellQuote(c.Name) + " --state failed"
-	if c.Log != nil {
-		if i := slices.IndexFunc(c.Log.Consumers, func(x status.LogConsumer) bool { return x.Failed > 0 }); i >= 0 {
-			command = "log failed " + ShellQuote(network) + " " + ShellQuote(c.Name) + " " + ShellQuote(c.Log.Consumers[i].Name)
-		}
-	}
-	return `Read their errors with "mosaik ` + command + ` --json". ` + resolveDeadLetters
 }
 
 // Note describes how a note is presented as a problem.

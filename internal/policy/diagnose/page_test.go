@@ -26,7 +26,7 @@ const codePageHeader = `# Status codes
 
 Each reason and note in the status has a code, which the JSON output of the commands and of the HTTP API includes.
 Messages may change between releases, but codes are stable; later releases may add codes.
-The dashboard and the commands show the same remedies as this page.
+The dashboard and the commands show the same remedies as this page, with real names in place of words such as ` + "`NETWORK`" + `.
 
 | code | meaning | remedy |
 |---|---|---|

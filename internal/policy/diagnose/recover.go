@@ -1,16 +1,13 @@
 package diagnose
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/status"
 )
-
-// recoverTemplate stands in an action for the command that recovers the affected groups.
-const recoverTemplate = `"mosaik recover NETWORK GROUP"`
 
 // maxNamedGroups is the largest number of groups that a command lists by name.
 const maxNamedGroups = 5
@@ -100,11 +97,13 @@ func selectableByName(g *status.Group, all []status.Group) bool {
 
 // RestoreMergeCopy returns the procedure with which a group continues from a copy that a member has saved before a
 // merge, if the winner of that merge is lost. path is the file of the copy on that member's host.
-func RestoreMergeCopy(group id.ID, path string) string {
-	deleteGroup := `"mosaik store delete DATA/store ` + group.Short() + ` --yes"`
-	restore := `"mosaik restore ` + ShellQuote(path) + ` --data DATA"`
+func RestoreMergeCopy(t Target, path string) string {
+	restore := Command("store restore %s %s", t.Store, path)
+	if filepath.Base(t.Store) == "store" { // This command also revokes the leases, but writes only to a store of that name.
+		restore = Command("restore %s --data %s", path, filepath.Dir(t.Store))
+	}
 	return "the state from before a merge is in " + path + "; only if every host of the winning history is lost, " +
-		"stop the group's nodes, run " + deleteGroup + " on each, " +
+		"stop the group's nodes, run " + t.Command("store delete DIR GROUP --yes") + " on each, " +
 		"and then, with this file on a majority of them, " + restore + "; " +
 		"remove the lost hosts from the peers before you start the nodes"
 }

@@ -42,13 +42,15 @@ func TestRecoverCommands(t *testing.T) {
 	}
 }
 
-func TestRestoreMergeCopyQuotesPath(t *testing.T) {
-	group := id.Of("group")
-	want := "the state from before a merge is in my data/a.backup; only if every host of the winning history is lost, " +
-		`stop the group's nodes, run "mosaik store delete DATA/store ` + group.Short() + ` --yes" on each, and then, ` +
-		`with this file on a majority of them, "mosaik restore 'my data/a.backup' --data DATA"; ` +
-		"remove the lost hosts from the peers before you start the nodes"
-	if got := RestoreMergeCopy(group, "my data/a.backup"); got != want {
-		t.Errorf("got %q, want %q", got, want)
+func TestRestoreMergeCopy(t *testing.T) {
+	t.Parallel()
+	for store, want := range map[string]string{
+		"data/store": `"mosaik restore 'my data/a.backup' --data data"`,
+		"data/raft":  `"mosaik store restore data/raft 'my data/a.backup'"`,
+	} {
+		want = `run "mosaik store delete ` + store + ` 0100000000 --yes" on each, and then, with this file on a majority of them, ` + want
+		if got := RestoreMergeCopy(Target{Group: "0100000000", Store: store}, "my data/a.backup"); !strings.Contains(got, want) {
+			t.Errorf("got %s\nwant it to contain %s", got, want)
+		}
 	}
 }

@@ -16,7 +16,7 @@ func IsUnmetRequirement(code status.Code, reason string) bool {
 // ForReason is like [For], but gives no advice about tickets for an unmet requirement.
 func ForReason(code status.Code, reason string) Advice {
 	if IsUnmetRequirement(code, reason) {
-		return Advice{Action: `Compare the tags that the program requires with the tags of the nodes, which "mosaik peers" shows.`}
+		return unmetRequirement
 	}
 	return For(code)
 }

@@ -99,7 +99,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 		o, timedOut := surveyOf(net, k.Name, c.Name), !time.Now().Before(deadline)
 		switch {
 		case o.otherKind != "" && !o.found():
-			return fmt.Errorf("%q is a %s: use \"mosaik %s\"", c.Name, o.otherKind, o.otherKind)
+			return fmt.Errorf("%q is a %s, not a %s", c.Name, o.otherKind, k.Name)
 		// A short wait can end before the rejection of a ticket is final. Its reason is reported by the next case.
 		case timedOut && o.found() && !rejected && errors.Is(err, collections.ErrAccessDenied) && !strings.Contains(err.Error(), "'s ticket: "):
 			return fmt.Errorf("the %s %q is offline: its programs open it with a different secret or different ticket validators than this command; "+

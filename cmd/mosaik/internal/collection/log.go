@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.
@@ -50,11 +51,11 @@ func writeItem(out io.Writer, item logItem, asJSON bool) error {
 }
 
 // printItems prints items until the first error, and calls printed after each. If the error only concerns some items, it
-// explains how to continue after them: skip is a format for the offset of the next item.
-func printItems(out io.Writer, items iter.Seq2[logItem, error], asJSON bool, skip string, printed func(logItem) (more bool)) error {
+// explains how to continue after them: skip returns that advice for the offset of the next item.
+func printItems(out io.Writer, items iter.Seq2[logItem, error], asJSON bool, skip func(next uint64) string, printed func(logItem) (more bool)) error {
 	for item, err := range items {
 		if errors.Is(err, collections.ErrTrimmed) || errors.Is(err, collections.ErrUndecodable) {
-			err = fmt.Errorf("%w; to continue after that, "+skip, err, item.Offset+1)
+			err = fmt.Errorf("%w; to continue after that, %s", err, skip(item.Offset+1))
 		}
 		if err == nil {
 			err = writeItem(out, item, asJSON)
@@ -67,7 +68,7 @@ func printItems(out io.Writer, items iter.Seq2[logItem, error], asJSON bool, ski
 }
 
 // skipWithFrom is the advice of printItems for a reader without a cursor.
-const skipWithFrom = "use --from %d"
+func skipWithFrom(next uint64) string { return fmt.Sprint("use --from ", next) }
 
 // ReadOptions holds the flags of "mosaik log read" and "mosaik log tail".
 type ReadOptions struct {
@@ -101,7 +102,7 @@ func Read(ctx context.Context, c Config, o ReadOptions) error {
 func Tail(ctx context.Context, c Config, o ReadOptions) error {
 	return withLog(ctx, c, func(l *jsoncollection.LogClient) error {
 		if o.Cursor != "" {
-			return tailCursor(ctx, c.Out, l.Cursor(o.Cursor), o)
+			return tailCursor(ctx, c, l.Cursor(o.Cursor), o)
 		}
 		return printItems(c.Out, l.Tail(ctx, o.From), o.JSON, skipWithFrom, o.counter())
 	})
@@ -112,7 +113,7 @@ const finalCommitTimeout = 5 * time.Second
 
 // tailCursor prints the items of a cursor and commits them. Commits run in the background and cover all items that have
 // been printed by then, so they do not limit the rate.
-func tailCursor(ctx context.Context, out io.Writer, cursor *collections.Cursor[text], o ReadOptions) error {
+func tailCursor(ctx context.Context, c Config, cursor *collections.Cursor[text], o ReadOptions) error {
 	var last atomic.Pointer[logItem]
 	changed := make(chan struct{}, 1)
 	commitCtx, stop := context.WithCancel(ctx)
@@ -128,7 +129,10 @@ func tailCursor(ctx context.Context, out io.Writer, cursor *collections.Cursor[t
 		}
 	})
 	count := o.counter()
-	err := printItems(out, cursor.Tail(ctx), o.JSON, `move the cursor to %d with "mosaik log seek"`, func(item logItem) bool {
+	seek := func(next uint64) string {
+		return "move the cursor with " + diagnose.Command("log seek %s %s %s --cursor %s", c.Network, c.Name, fmt.Sprint(next), o.Cursor)
+	}
+	err := printItems(c.Out, cursor.Tail(ctx), o.JSON, seek, func(item logItem) bool {
 		last.Store(&item)
 		chans.Signal(changed)
 		return count(item)

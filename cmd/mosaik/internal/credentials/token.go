@@ -115,7 +115,7 @@ func tokenInspectCommand() *cobra.Command {
 			}
 			var scopes []string
 			if json.Unmarshal(token.Claims[scope.Claim], &scopes) != nil {
-				return errors.New(`the token has no scopes; if it is a ticket, use "mosaik ticket inspect"`)
+				return errors.New(`the token has no scopes; if it is a ticket, see "mosaik ticket inspect --help"`)
 			}
 			printScopedToken(cmd.OutOrStdout(), &token, scopes)
 			return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // The id of a collection depends on its secret and its ticket validators. The node does not start if its store has a collection
@@ -42,7 +43,9 @@ func rejectNamesakes(groups []node.StoredGroup) error {
 	if groups[0].Restored {
 		origin = "restored"
 	}
+	target := diagnose.Target{Group: groups[0].ID.Short(), Store: groups[0].Dir}
 	return fmt.Errorf("the %s %s has another collection secret or other ticket validators than this node: "+
 		"start the node with the settings that the data was written with, or give the original ones in $MOSAIK_COLLECTION_FIRST_SECRET and --created-with-ticket; "+
-		`to start without that data, remove each collection that "mosaik store list DATA/store" shows for those settings with "mosaik store delete"`, origin, names.Label(groups[0].Name, groups[0].ID.Short()))
+		"to start without that data, run %s, and repeat that for each collection that %s shows for those settings",
+		origin, names.Label(groups[0].Name, target.Group), target.Command("store delete DIR GROUP --yes"), target.Command("store list DIR"))
 }

@@ -98,8 +98,15 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// remedy returns the advice for a status code.
+// remedy returns the advice for a status code whose advice needs no arguments.
 func remedy(code status.Code) string { return diagnose.For(code).Action }
+
+// noteRemedy returns the advice for a note of a node, which can have any code.
+func (chk *checker) noteRemedy(code status.Code) string {
+	advice := diagnose.For(code)
+	advice.Connectivity = false // The text would recommend this command.
+	return advice.Text(chk.cfg.Network)
+}
 
 func write(cfg Config, results []Result) error {
 	if cfg.JSON {

@@ -229,7 +229,7 @@ func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote 
 		}
 		for i, note := range n.Notes {
 			if !lags.Covers(n.ID, note) {
-				out = append(out, Result{Warning, "node " + name, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
+				out = append(out, Result{Warning, "node " + name, note, chk.noteRemedy(diagnose.CodeAt(n.NoteCodes, i))})
 			}
 		}
 	}

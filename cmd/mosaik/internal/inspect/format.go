@@ -18,8 +18,16 @@ const none = "-"
 // commandPrefix precedes a shell command at the end of a note, such as the command that restores dropped writes.
 const commandPrefix = "run on that host: "
 
-// unbreakable matches a word, or the quoted command that ends a conflict, which must stay on one line to be pasted.
-var unbreakable = regexp.MustCompile(`"mosaik merge [^"]*"\S*|\S+`)
+// unbreakable matches a word, or a command in double quotes, which must stay on one line to be pasted.
+var unbreakable = regexp.MustCompile(`\S*"mosaik (?:'[^']*'|\\'|[^"'])*"\S*|\S+`)
+
+// plainSpace maps all white space to a blank.
+func plainSpace(r rune) rune {
+	if unicode.IsSpace(r) {
+		return ' '
+	}
+	return r
+}
 
 // wrap starts each text on a new line and wraps it between words. A command at the end of a text gets a line of its own and stays
 // intact, so that it can be pasted.
@@ -32,7 +40,7 @@ func wrap(indent string, texts []string) string {
 			text, command = text[:i+len(commandPrefix)], indent+"    "+text[i+len(commandPrefix):]+"\n"
 		}
 		line := indent
-		for _, word := range unbreakable.FindAllString(strings.Join(strings.Fields(text), " "), -1) {
+		for _, word := range unbreakable.FindAllString(strings.Map(plainSpace, text), -1) {
 			if len(line) > len(indent) && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > lineWidth {
 				b.WriteString(line + "\n")
 				line = indent + "  "

@@ -15,7 +15,7 @@ func incidentNotes(n status.Network, incidents diagnose.Incidents) (notes []stri
 		notes = append(notes, in.Headline((*status.Member).Label, list)+"; "+in.Effect((*status.Group).Label, list))
 	}
 	if len(notes) > 0 {
-		notes = append(notes, `"mosaik groups `+diagnose.ShellQuote(n.Name)+`" shows the details for each group`)
+		notes = append(notes, diagnose.Command("groups %s", n.Name)+" shows the details for each group")
 	}
 	return notes
 }

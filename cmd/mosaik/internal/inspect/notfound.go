@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // NotFound returns the error for a node that has found no peer within wait. The error lists the known causes, where the
@@ -26,29 +27,30 @@ func NotFound(net *mosaik.Network, wait time.Duration) error {
 	if len(notes) > 0 {
 		text += ":\n" + strings.TrimSuffix(wrap("  ", notes), "\n")
 	}
-	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", searchHints(n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)), "\n"))
+	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", searchHints(n.NetworkName, n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)), "\n"))
 }
 
 // searchHints returns what to check when no node is found. mdns is true if Multicast DNS is enabled, and hasContacts is true
 // if the user has configured peer addresses.
-func searchHints(reach transport.Reach, mdns, hasContacts bool) []string {
+func searchHints(network string, reach transport.Reach, mdns, hasContacts bool) []string {
 	out := []string{"Check the name of the network."}
 	if hasContacts {
 		out = append(out, "Check that a node runs at the address given with --peer or $"+mosaik.PeersEnv+".")
 	}
 	const address = "give the address of a node with --peer."
+	checkDHT := "Check the DHT with " + diagnose.Command("dht %s", network) + ", or " + address
 	switch {
 	case !mdns && reach != transport.ReachInternet:
 		out = append(out, "Only this host was searched, because Multicast DNS is turned off. For nodes on other hosts, "+address)
 	case !mdns:
-		out = append(out, "This host and the DHT were searched; Multicast DNS is turned off. Check the DHT with \"mosaik dht\", or "+address)
+		out = append(out, "This host and the DHT were searched; Multicast DNS is turned off. "+checkDHT)
 	case reach == transport.ReachHost:
 		out = append(out, "Only this user's nodes on this host were searched. For nodes on the same LAN, use --reach lan. For other nodes, "+address)
 	case reach == transport.ReachLAN:
 		out = append(out, "This host and the LAN were searched. Firewalls, Wi-Fi and clouds may block Multicast DNS (UDP port 5353); "+
 			"in that case, "+address)
 	default:
-		out = append(out, "This host, the LAN and the DHT were searched. Check the DHT with \"mosaik dht\", or "+address)
+		out = append(out, "This host, the LAN and the DHT were searched. "+checkDHT)
 	}
 	if os.Getenv("TMPDIR") != "" && os.Getenv(local.Env) == "" {
 		out = append(out, "Nodes on this host may have another $TMPDIR. To move only the files of an import, set $"+spool.DirEnv+" instead.")

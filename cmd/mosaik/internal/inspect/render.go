@@ -148,15 +148,36 @@ func actions(n status.Network) (out []string) {
 	if slices.Contains(codes, status.CodeRestoreBlocked) {
 		codes = slices.DeleteFunc(codes, func(c status.Code) bool { return c == status.CodeQuorumLost })
 	}
-	seen := make(map[status.Code]bool) // The text for one code covers all groups, and is too costly to build for each.
+	// The advice for a collection names it, so each collection gets its own.
+	collections := make(map[status.Code][]status.Collection)
+	for _, g := range n.Groups {
+		for _, code := range g.NoteCodes {
+			if !g.Replaced {
+				collections[code] = append(collections[code], g.Collection)
+			}
+		}
+	}
+	seen := make(map[diagnose.Advice]bool) // A text can cover all groups, and is too costly to build for each.
+	add := func(advice diagnose.Advice) {
+		if seen[advice] || advice.Transient {
+			return
+		}
+		seen[advice] = true
+		if text := "-> " + advice.Text(n.Name, n.Groups...); !slices.Contains(out, text) {
+			out = append(out, text)
+		}
+	}
+	visited := map[status.Code]bool{"": true}
 	for _, code := range append(codes, n.NoteCodes...) {
-		if seen[code] {
+		if visited[code] {
 			continue
 		}
-		seen[code] = true
-		advice := diagnose.For(code)
-		if text := "-> " + advice.Text(n.Name, n.Groups...); code != "" && !advice.Transient && !slices.Contains(out, text) {
-			out = append(out, text)
+		visited[code] = true
+		if collections[code] == nil {
+			add(diagnose.For(code))
+		}
+		for _, c := range collections[code] {
+			add(diagnose.For(code).About(c, nil))
 		}
 	}
 	return out

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -45,7 +46,7 @@ docs/operate/divergence.md.`,
 			if err != nil {
 				return err
 			}
-			members, err := selectMembers(byGroup, args[1:])
+			members, err := selectMembers(args[0], byGroup, args[1:])
 			if err != nil {
 				return err
 			}
@@ -101,7 +102,7 @@ func describeFailure(err error) string {
 
 // selectMembers returns one member of each named group, or of all groups if there are no names. It prefers a member that
 // is online.
-func selectMembers(byGroup [][]localMember, names []string) (selected []localMember, err error) {
+func selectMembers(network string, byGroup [][]localMember, names []string) (selected []localMember, err error) {
 	var all []localMember
 	for _, members := range byGroup {
 		online := slices.IndexFunc(members, func(m localMember) bool { return m.group.Online })
@@ -125,7 +126,7 @@ func selectMembers(byGroup [][]localMember, names []string) (selected []localMem
 		}
 		switch {
 		case name == "" || len(byName)+len(byID) == 0:
-			return nil, fmt.Errorf(`no node of this user on this host has the group %q; "mosaik groups" lists the groups`, name)
+			return nil, fmt.Errorf("no node of this user on this host has the group %q; %s lists the groups", name, diagnose.Command("groups %s", network))
 		case len(byName) > 0:
 			selected = append(selected, byName...)
 		default:

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -73,7 +74,7 @@ safe to repeat it after an error.`,
 				return err
 			}
 			defer net.Close()
-			r := &recovery{net: net, out: cmd.OutOrStdout(), apply: yes, askSeeds: cmd.Flags().Changed("peer")}
+			r := &recovery{net: net, network: args[0], out: cmd.OutOrStdout(), apply: yes, askSeeds: cmd.Flags().Changed("peer")}
 			if all {
 				return r.recoverAll(cmd.Context())
 			}
@@ -89,6 +90,7 @@ safe to repeat it after an error.`,
 // recovery is one run of "mosaik recover".
 type recovery struct {
 	net      *mosaik.Network
+	network  string
 	out      io.Writer
 	apply    bool // execute the plans
 	askSeeds bool // --peer may name a node on this host that is not in the registry
@@ -100,13 +102,13 @@ type recovery struct {
 // recoverNamed recovers the named groups. It changes nothing unless each name identifies one group.
 func (r *recovery) recoverNamed(ctx context.Context, names []string) error {
 	survivors, err := r.settledSurvivors(ctx, func(found []localMember) ([]localMember, bool) {
-		selected, _, err := selectSurvivors(found, names)
+		selected, _, err := r.selectSurvivors(found, names)
 		return selected, err == nil
 	})
 	if err != nil {
 		return err
 	}
-	members, unknown, err := selectSurvivors(survivors, names)
+	members, unknown, err := r.selectSurvivors(survivors, names)
 	if unknown != "" {
 		return r.explainNotFound(ctx, func(g *status.Group) bool {
 			return hasName(g, unknown) || strings.HasPrefix(g.ID.String(), unknown)
@@ -171,7 +173,7 @@ func (r *recovery) recoverOffline(ctx context.Context, m localMember) error {
 	case !lacksQuorum(&m.group):
 		return nil
 	case m.group.History == "": // The request could start the group empty, which an operator must ask for by name.
-		return fmt.Errorf(`recover %s: this host has none of its data; "mosaik status" shows what to do`, m.group.Label())
+		return fmt.Errorf("recover %s: this host has none of its data; %s shows what to do", m.group.Label(), diagnose.Command("status %s", r.network))
 	default:
 		return r.recoverGroup(ctx, m)
 	}
@@ -200,7 +202,7 @@ func (r *recovery) awaitsDefinitions(ctx context.Context, local mosaik.PeerID) b
 // awaitCollections waits until the local node and all reachable nodes have opened their stored run-time collections.
 func (r *recovery) awaitCollections(ctx context.Context, local mosaik.PeerID) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout,
-		errors.New(`some nodes have not opened their run-time collections yet; check "mosaik status", and repeat the command or name the groups`))
+		fmt.Errorf("some nodes have not opened their run-time collections yet; check %s, and repeat the command or name the groups", diagnose.Command("status %s", r.network)))
 	defer cancel()
 	for opened := false; !opened; {
 		opened = !r.awaitsDefinitions(ctx, local)
@@ -323,16 +325,16 @@ func seedNodes(ctx context.Context, net *mosaik.Network) ([]node.LocalNode, erro
 
 // selectSurvivors returns the survivor of each named group. A name must identify one group. If a name matches none, it is
 // returned as unknown, together with the error.
-func selectSurvivors(survivors []localMember, names []string) (selected []localMember, unknown string, err error) {
+func (r *recovery) selectSurvivors(survivors []localMember, names []string) (selected []localMember, unknown string, err error) {
 	var byGroup [][]localMember
 	for _, m := range survivors {
 		byGroup = append(byGroup, []localMember{m})
 	}
 	for i := 0; i < len(names); i++ {
-		found, err := selectMembers(byGroup, names[i:i+1])
+		found, err := selectMembers(r.network, byGroup, names[i:i+1])
 		if err != nil && i+1 < len(names) {
 			// The status shows a collection as "map visits", which a shell splits unless it is quoted.
-			if joined, joinErr := selectMembers(byGroup, []string{names[i] + " " + names[i+1]}); joinErr == nil {
+			if joined, joinErr := selectMembers(r.network, byGroup, []string{names[i] + " " + names[i+1]}); joinErr == nil {
 				found, err = joined, nil
 				i++
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -25,7 +24,6 @@ const searchTimeout = 2 * time.Second
 // explainNotFound returns the likely reason why the registry has no member of a wanted group, or err if no other node has such
 // a group either. It sends only status requests, so it may contact nodes on other hosts.
 func (r *recovery) explainNotFound(ctx context.Context, wanted func(*status.Group) bool, err error) error {
-	network := node.Of(r.net).NetworkName
 	if inspect.Settle(ctx, r.net, searchTimeout, false) != nil {
 		switch sameNetwork, otherNetwork := scanRegistry(r.net); {
 		case ctx.Err() != nil:
@@ -34,7 +32,7 @@ func (r *recovery) explainNotFound(ctx context.Context, wanted func(*status.Grou
 			return err
 		case otherNetwork:
 			return fmt.Errorf("no node of network %q was found, but this user's registry on this host lists nodes of another network; "+
-				"check the name of the network, or give the node's address in --peer if it does not use the registry", network)
+				"check the name of the network, or give the node's address in --peer if it does not use the registry", r.network)
 		default:
 			return fmt.Errorf("this user's registry on this host lists no node; run the command as the user of the service on the host "+
 				"of a member, and give the node's address in --peer if it does not use the registry%s", registryHint)

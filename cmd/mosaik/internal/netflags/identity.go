@@ -50,7 +50,7 @@ func (f *Identity) Options() (opts []mosaik.Option, err error) {
 // checkTickets returns an error unless every ticket file contains a token for the identity.
 func (f *Identity) checkTickets() error {
 	if f.KeyFile == "" {
-		return errors.New(`--ticket requires --identity, because a ticket is bound to a node id; create an identity with "mosaik ticket id FILE"`)
+		return errors.New(`--ticket requires --identity, because a ticket is bound to a node id; create an identity with "mosaik ticket id node.key"`)
 	}
 	if _, err := os.Stat(f.KeyFile); err != nil { // a new identity cannot have a ticket
 		return fmt.Errorf("--identity: %w", err)

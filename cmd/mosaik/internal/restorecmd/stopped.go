@@ -36,9 +36,6 @@ func restoreStopped(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		}
 		opts := groups.RestoreOptions{Only: f.only, AllowIncomplete: f.allowIncomplete, Progress: p.reading}
 		restored, err = groups.RestoreAll(ctx, store, from, opts)
-		if errors.Is(err, groups.ErrStored) {
-			err = fmt.Errorf("%w; use an empty directory, or remove the group with \"mosaik store delete\"", err)
-		}
 		return errors.Join(err, store.Close())
 	}
 	dir := filepath.Join(f.data, daemon.StoreName)

@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/bridge"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 func storeBackupCommand() *cobra.Command {
@@ -34,7 +35,7 @@ the most entries; "mosaik store list" shows both. To back up a running node, use
 Group.Backup.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], false, func(store logstore.Store, all []groups.StoredGroup) error {
-				selected, err := selectGroups(all, args[1:2])
+				selected, err := selectGroups(args[0], all, args[1:2])
 				if err != nil {
 					return err
 				}
@@ -83,9 +84,9 @@ func CreateFileAtomic(path string, write func(io.Writer) error) error {
 	return err
 }
 
-// isManifest reports whether path is the manifest of a backup, and names the command for the whole backup if so. Skipping
+// isManifest reports whether path is the manifest of a backup, and prints the advice for the whole backup if so. Skipping
 // the manifest keeps scripts working that pass every file of a backup directory.
-func isManifest(cmd *cobra.Command, path, command string) bool {
+func isManifest(cmd *cobra.Command, path, advice string) bool {
 	if filepath.Base(path) != backup.ManifestName {
 		return false
 	}
@@ -94,7 +95,7 @@ func isManifest(cmd *cobra.Command, path, command string) bool {
 		return false
 	}
 	r.Close()
-	fmt.Fprintf(cmd.ErrOrStderr(), "skipped %s, which holds no group; \"mosaik %s\" takes the whole directory\n", path, command)
+	fmt.Fprintf(cmd.ErrOrStderr(), "skipped %s, which holds no group; for the whole directory, %s\n", path, advice)
 	return true
 }
 
@@ -103,7 +104,7 @@ func storeCheckCommand() *cobra.Command {
 		Use:   "check FILE",
 		Short: "Verify a backup file and print its metadata",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if isManifest(cmd, args[0], "verify") {
+			if isManifest(cmd, args[0], "run "+diagnose.Command("verify %s", filepath.Dir(args[0]))) {
 				return nil
 			}
 			f, err := os.Open(args[0])
@@ -149,7 +150,7 @@ keeps those leases valid.`,
 					return fmt.Errorf("--group: %w", err)
 				}
 			}
-			if isManifest(cmd, args[1], "restore") {
+			if isManifest(cmd, args[1], `see "mosaik restore --help"`) {
 				return nil
 			}
 			f, err := os.Open(args[1])
@@ -170,9 +171,6 @@ keeps those leases valid.`,
 				return err
 			}
 			info, err := bridge.Groups.Restore(cmd.Context(), store, group, in)
-			if errors.Is(err, groups.ErrStored) {
-				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
-			}
 			if err = errors.Join(err, store.Close()); err != nil {
 				return err
 			}
@@ -255,7 +253,7 @@ A node that joins a deleted group again is a new member and receives the state f
 members. If no other node has the group, its state is lost, so make a backup first.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
-				selected, err := selectGroups(all, args[1:])
+				selected, err := selectGroups(args[0], all, args[1:])
 				if err != nil {
 					return err
 				}

@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // Command returns "mosaik store".
@@ -191,7 +192,7 @@ If the lost voters return, their commands are applied again or dropped. To avoid
 the old hosts with empty directories. "mosaik recover --help" describes the merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
-				return recoverGroups(cmd, store, all, args[1:], yes)
+				return recoverGroups(cmd, args[0], store, all, args[1:], yes)
 			})
 		},
 	}
@@ -206,9 +207,9 @@ const copyPlan = `recovery of history %s: this node is the only voter, and conti
 
 // recoverGroups prints the recovery plan of each selected group, and carries it out if yes is set. A group that cannot be
 // recovered is an error only if it is unreadable or was selected by name.
-func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.StoredGroup, names []string, yes bool) error {
+func recoverGroups(cmd *cobra.Command, dir string, store logstore.Store, all []groups.StoredGroup, names []string, yes bool) error {
 	out := cmd.OutOrStdout()
-	selected, err := selectGroups(all, names)
+	selected, err := selectGroups(dir, all, names)
 	if err != nil {
 		return err
 	}
@@ -256,7 +257,7 @@ or just "prices".`
 // selectGroups returns the group that each of args identifies, or all groups if args is empty. An argument is matched
 // against the full id, the group name, the collection name and the id prefix, in that order. It must match exactly one
 // group.
-func selectGroups(all []groups.StoredGroup, args []string) (out []groups.StoredGroup, err error) {
+func selectGroups(dir string, all []groups.StoredGroup, args []string) (out []groups.StoredGroup, err error) {
 	if len(args) == 0 {
 		return all, nil
 	}
@@ -281,7 +282,7 @@ func selectGroups(all []groups.StoredGroup, args []string) (out []groups.StoredG
 		}
 		switch len(found) {
 		case 0:
-			return nil, fmt.Errorf("the store has no group %q; \"mosaik store list\" shows its groups", name)
+			return nil, fmt.Errorf("the store has no group %q; %s shows its groups", name, diagnose.Command("store list %s", dir))
 		case 1:
 			out = append(out, found[0])
 		default:

@@ -28,7 +28,7 @@ func TestSelectGroups(t *testing.T) {
 		"prices": `"prices" is ambiguous: it matches map prices (ab00000000) and queue prices (ac00000000)`, "a": `"a" is ambiguous: it matches map prices`,
 		"book": "has no group", "": "has no group", "map ": "has no group",
 	} {
-		got, err := selectGroups(all, []string{name})
+		got, err := selectGroups("store", all, []string{name})
 		if err != nil {
 			if len(want) == 2 || !strings.Contains(err.Error(), want) {
 				t.Errorf("%q: got %v, want %s", name, err, want)

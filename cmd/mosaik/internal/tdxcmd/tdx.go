@@ -163,7 +163,7 @@ func warnWithoutACPI(cmd *cobra.Command, p attest.Profile, remedy string) {
 // tables.
 func warnACPIOff(cmd *cobra.Command, p attest.Profile) {
 	if p.ACPI == attest.ACPIOff {
-		tdxWarn(cmd, `with acpi=off the image does not boot in a TDX guest, which then has no interrupt controller: use "mosaik tdx build --acpi confined"`)
+		tdxWarn(cmd, `with acpi=off the image does not boot in a TDX guest, which then has no interrupt controller: build it with --acpi confined; see "mosaik tdx build --help"`)
 	}
 }
 
@@ -395,7 +395,7 @@ the guest receives no timer interrupts under TDX. See "mosaik tdx build --help".
 			switch attest.ACPI(acpi) {
 			case "", attest.ACPIOff, attest.ACPIConfined:
 			case attest.ACPIMeasured:
-				return errors.New("--acpi: the ACPI tables are unknown until the guest runs; use \"mosaik tdx learn\" in the guest")
+				return errors.New("--acpi: the ACPI tables are unknown until the guest runs; create the profile in the guest; see \"mosaik tdx learn --help\"")
 			default:
 				return fmt.Errorf("--acpi: unknown policy %q: want confined", acpi)
 			}
@@ -468,7 +468,7 @@ PROFILE. If they differ, the command reports the first difference and exits with
 			if err != nil {
 				return err
 			}
-			warnWithoutACPI(cmd, p, `regenerate it with "mosaik tdx learn --acpi"`)
+			warnWithoutACPI(cmd, p, `regenerate it with --acpi; see "mosaik tdx learn --help"`)
 			if flags.collateral == "" {
 				tdxWarn(cmd, chainOnlyWarning)
 			}
