@@ -68,7 +68,7 @@ func followQueueNotDraining(s *site) {
 	time.Sleep(10 * time.Minute)
 	s.watch()
 	s.await(status.CodeQueueNotDraining)
-	s.run("taken", "queue jobs NETWORK mails")
+	s.follow("taken", "queue jobs")
 	s.check(q.Take(s.Context(), time.Hour))
 	s.awaitEnd(status.CodeQueueNotDraining)
 }
@@ -78,8 +78,8 @@ func followDeadLetters(s *site) {
 	s.failOrders()
 	s.watch()
 	s.await(status.CodeDeadLetters)
-	s.run("no route", "queue jobs NETWORK mails --state failed --json")
-	s.run("no route", "log failed NETWORK orders billing --json")
+	s.follow("no route", "queue jobs")
+	s.follow("no route", "log failed")
 	s.run("", "queue retry-failed NETWORK mails")
 	s.run("", "log purge-failed NETWORK orders billing")
 	s.awaitEnd(status.CodeDeadLetters)
@@ -102,10 +102,12 @@ func followQueueBlocked(s *site) {
 	for key := range 2 {
 		s.check(nil, s.takeMail(q, key).Fail(s.Context(), errNoRoute))
 	}
+	s.watch()
+	time.Sleep(time.Minute) // The dashboard shows a note after a grace period.
 	s.await(status.CodeQueueBlocked)
-	s.run("", "queue retry-failed NETWORK mails")
+	s.follow("", "queue retry-failed")
 	s.awaitEnd(status.CodeQueueBlocked)
-	s.run("", "queue purge-failed NETWORK mails")
+	s.follow("", "queue purge-failed")
 }
 
 func followScheduleBlocked(s *site) {
@@ -115,7 +117,7 @@ func followScheduleBlocked(s *site) {
 	time.Sleep(time.Minute)
 	s.watch()
 	s.await(status.CodeScheduleBlocked)
-	s.run(time.Now().UTC().Truncate(time.Minute).Format("2006-01-02T15:04"), "queue schedules NETWORK mails")
+	s.follow(time.Now().UTC().Truncate(time.Minute).Format("2006-01-02T15:04"), "queue schedules")
 	s.check(nil, job.Done(s.Context()))
 	s.awaitEnd(status.CodeScheduleBlocked)
 }
@@ -129,7 +131,7 @@ func followResultsDropped(s *site) {
 		s.check(nil, job.Done(s.Context()))
 		if key == 4 {
 			s.await(status.CodeResultsDropped)
-			s.run("", "queue policy NETWORK mails --max-result-bytes 4194304")
+			s.follow("", "queue policy", "--max-result-bytes", "4194304")
 		}
 	}
 	if n := q.Status().Jobs.ResultsDropped; n != 1 {
@@ -141,11 +143,11 @@ func followLogConsumerBehind(s *site) {
 	s.unreadOrders(900)
 	s.watch()
 	s.await(status.CodeLogConsumerBehind)
-	s.run("", "log retention NETWORK orders --keep-bytes 4MiB")
+	s.follow("", "log retention", "--keep-bytes", "4MiB")
 	s.awaitEnd(status.CodeLogConsumerBehind)
 	s.run("", "log retention NETWORK orders --keep-bytes 1MiB")
 	s.await(status.CodeLogConsumerBehind)
-	s.run("", "log forget NETWORK orders --cursor slow")
+	s.follow("", "log forget")
 	s.awaitEnd(status.CodeLogConsumerBehind)
 }
 
@@ -153,7 +155,7 @@ func followLogItemsLost(s *site) {
 	s.unreadOrders(3000)
 	s.watch()
 	s.await(status.CodeLogItemsLost)
-	s.run("", "log seek NETWORK orders oldest --cursor slow")
+	s.follow("", "log seek")
 	s.awaitEnd(status.CodeLogItemsLost)
 }
 
@@ -161,7 +163,7 @@ func followLogWorkersLimited(s *site) {
 	s.failOrders()
 	s.watch()
 	s.await(status.CodeLogWorkersLimited)
-	s.run("no route", "log failed NETWORK orders billing")
+	s.follow("no route", "log failed")
 	s.run("", "log retry-failed NETWORK orders billing")
 	s.awaitEnd(status.CodeLogWorkersLimited)
 }

@@ -218,7 +218,7 @@ func followDataDamaged(s *site) {
 	s.check(nil, os.Truncate(filepath.Join(h.dir, "entries", "1"), 10))
 	s.await(status.CodeDataDamaged)
 	kill(h)
-	s.run("", "store delete --yes", h.dir, g.ID().String())
+	s.follow("deleted", "store delete")
 	g = join(h.start())
 	s.until("the state", func() bool { return g.Status().Online && g.Status().Committed == 1 })
 }
@@ -229,5 +229,6 @@ func followUnjoinedGroups(s *site) {
 	s.check(groups.Join(h.start().net, groups.KeyFrom("other"), func() *counter { return new(counter) }, groups.WithName("other")))
 	s.await(status.CodeUnjoinedGroups)
 	kill(h)
-	s.run(h.group.ID().String(), "store list", h.dir)
+	s.follow(h.group.ID().String(), "store list")
+	s.follow(h.group.ID().String(), "store delete")
 }

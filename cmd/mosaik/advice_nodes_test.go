@@ -56,7 +56,7 @@ func followNoProducer(s *site) {
 	s.check(streams.Consume[string](s.host().net, streams.Named("prices")))
 	s.watch()
 	s.await(status.CodeNoProducer)
-	s.run("prizes", "streams NETWORK")
+	s.follow("prizes", "streams")
 	s.check(streams.Produce[string](producer, streams.Named("prices")))
 	s.awaitEnd(status.CodeNoProducer)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/spf13/pflag"
+
 	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
@@ -51,30 +53,33 @@ var adviceScenarios = map[status.Code]adviceScenario{
 	status.CodeSourcesNearLimit:   {run: followSourcesNearLimit},
 }
 
-var (
-	listedCode     = regexp.MustCompile("(?m)^\\| `([a-z-]+)` ")
-	advisedCommand = regexp.MustCompile(`"mosaik ([^"]+)"`)
-)
+var listedCode = regexp.MustCompile("(?m)^\\| `([a-z-]+)` ")
 
-// TestAdvice runs the scenario of each status code whose advice names a command.
+// statusCodes returns all codes of package status.
+func statusCodes(t *testing.T) (codes []status.Code) {
+	page, err := os.ReadFile("../../docs/reference/status-codes.md") // generated from package status
+	for _, row := range listedCode.FindAllStringSubmatch(string(page), -1) {
+		codes = append(codes, status.Code(row[1]))
+	}
+	if len(codes) < len(adviceScenarios) {
+		t.Fatalf("found %d codes: %v", len(codes), err)
+	}
+	return codes
+}
+
+// TestAdvice runs the scenarios. Each status code whose advice names a command needs one.
 func TestAdvice(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/reference/status-codes.md") // generated from package status
-	rows := listedCode.FindAllStringSubmatch(string(page), -1)
-	if len(rows) < len(adviceScenarios) {
-		t.Fatalf("found %d codes: %v", len(rows), err)
-	}
-	for _, row := range rows {
-		code := status.Code(row[1])
+	for _, code := range statusCodes(t) {
 		scenario, found := adviceScenarios[code]
-		if named := advisedCommand.MatchString(diagnose.For(code).Action); named != found {
-			t.Errorf("%s: the advice names a command: %v; the code has a scenario: %v", code, named, found)
+		if !found && printedCommands(diagnose.For(code).Action) != nil {
+			t.Errorf("%s: the advice names a command, but the code has no scenario", code)
 		}
 		for mode, disk := range map[string]bool{"memory": false, "disk": true} {
 			if !found || scenario.diskOnly && !disk || (scenario.realTime || scenario.memoryOnly) && disk {
 				continue
 			}
-			t.Run(row[1]+"/"+mode, func(t *testing.T) {
+			t.Run(string(code)+"/"+mode, func(t *testing.T) {
 				tier.Need(t, tier.CI, "the scenarios need about ten seconds of CPU time in total")
 				t.Parallel()
 				follow := func(t *testing.T) {
@@ -92,24 +97,23 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
-// checkFollowed checks that the scenario has seen the code, and has run each command of its advice. A site in memory cannot
-// run the commands for stores, so the advice must name another command.
+// checkFollowed checks that the scenario has seen the code, and has run each subcommand of its advice with the advised flags. A site
+// in memory cannot run the commands for stores.
 func (s *site) checkFollowed(code status.Code) {
 	if !slices.Contains(s.seen, code) {
 		s.Error("the scenario has not waited for its code")
 	}
-	followed := false
-	for _, match := range advisedCommand.FindAllStringSubmatch(diagnose.For(code).Action, -1) {
-		words := slices.DeleteFunc(strings.Fields(match[1]), func(w string) bool { return w == strings.ToUpper(w) })
+	for _, line := range printedCommands(diagnose.For(code).Action) {
+		advised, err := parseCommand(strings.Fields(strings.ReplaceAll(line, "KIND", "log")))
+		s.check(nil, err)
 		ran := slices.ContainsFunc(s.commands, func(args []string) bool {
-			return !slices.ContainsFunc(words, func(w string) bool { return !slices.Contains(args, w) })
+			cmd, err := parseCommand(args)
+			same := err == nil && cmd.CommandPath() == advised.CommandPath()
+			advised.Flags().Visit(func(f *pflag.Flag) { same = same && (f.Name == "help" || cmd.Flags().Changed(f.Name)) })
+			return same
 		})
-		followed = followed || ran
-		if !ran && (s.disk || words[0] != "store") {
-			s.Errorf("the scenario has not run %s", match[0])
+		if !ran && (s.disk || advised.Parent().Name() != "store") {
+			s.Errorf("the scenario has not run %q", line)
 		}
-	}
-	if !followed {
-		s.Error("no command of the advice applies")
 	}
 }

@@ -205,6 +205,10 @@ func TestDeployPageCommandsParse(t *testing.T) {
 	if len(lines) < 8 {
 		t.Fatalf("found only %d command lines", len(lines))
 	}
+	args := regexp.MustCompile(`args: \[(.*)\]`).FindSubmatch(page) // of the Deployment
+	if err := checkCommand(strings.ReplaceAll(string(args[1]), ",", "")); err != nil {
+		t.Errorf("%s: %v", args[0], err)
+	}
 	for _, l := range lines {
 		cmd, rest, err := rootCommand().Find(strings.Fields(l[1]))
 		if err == nil && cmd.HasParent() {

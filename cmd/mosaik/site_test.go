@@ -30,6 +30,7 @@ type site struct {
 	disk     bool // new hosts have a store
 	watcher  *monitor.Watcher
 	seen     []status.Code
+	printed  []string // the commands in the reports at the end of the last await
 	commands [][]string
 	in       io.Reader // standard input of the commands; nil selects that of the process
 }
@@ -125,14 +126,19 @@ func (s *site) watch() {
 	s.Cleanup(s.watcher.Close)
 }
 
-func (s *site) reports(code status.Code) bool {
+// report returns the statuses and the problems of the dashboard as a sequence of JSON values.
+func (s *site) report() string {
 	var state struct{ Problems json.RawMessage }
 	if s.watcher != nil {
 		if text, _ := s.watcher.State(true); text != nil {
 			s.check(nil, json.Unmarshal(text, &state))
 		}
 	}
-	return strings.Contains(s.statuses()+string(state.Problems), `"`+string(code)+`"`)
+	return s.statuses() + string(state.Problems)
+}
+
+func (s *site) reports(code status.Code) bool {
+	return strings.Contains(s.report(), `"`+string(code)+`"`)
 }
 
 // until waits for less than the five minutes after which lost peers expire.
@@ -145,10 +151,34 @@ func (s *site) until(what string, cond func() bool) {
 	}
 }
 
+// await waits for a code, and checks all commands in the report that has it.
 func (s *site) await(code status.Code) {
 	s.Helper()
 	s.until(string(code), func() bool { return s.reports(code) })
-	s.seen = append(s.seen, code)
+	s.seen, s.printed = append(s.seen, code), nil
+	for in := json.NewDecoder(strings.NewReader(s.report())); ; {
+		token, err := in.Token()
+		if err == io.EOF {
+			return
+		}
+		s.check(nil, err)
+		if text, ok := token.(string); ok {
+			checkText(s.T, string(code), text)
+			s.printed = append(s.printed, printedCommands(text)...)
+		}
+	}
+}
+
+// follow runs the first printed command that starts with prefix, followed by further arguments. The command must print want.
+func (s *site) follow(want, prefix string, more ...string) {
+	s.Helper()
+	i := slices.IndexFunc(s.printed, func(line string) bool { return strings.HasPrefix(line, prefix+" ") })
+	if i < 0 {
+		s.Fatalf("no command starts with %q: %q", prefix, s.printed)
+	}
+	args, err := shellSplit(s.printed[i])
+	s.check(nil, err)
+	s.run(want, "", append(args, more...)...)
 }
 
 func (s *site) awaitEnd(code status.Code) {
