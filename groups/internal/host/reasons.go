@@ -325,6 +325,8 @@ type discoveryCache struct {
 	unanswered []discovery.ContactStatus
 	seedsAt    time.Duration
 	seeds      agent.Seeds
+
+	seedsAreSettled bool // seeds was read after the first round of discovery
 }
 
 func (s *Service) missingPeers() (mismatches []agent.Mismatch, unanswered []discovery.ContactStatus) {
@@ -341,7 +343,9 @@ func (s *Service) seeds() agent.Seeds {
 	a, now := &s.discoveryCache, s.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now-a.seedsAt >= Tick/2 {
+	// During the first round, a name counts as one host. No bootstrap may rely on such a result once that round is over.
+	if now-a.seedsAt >= Tick/2 || !a.seedsAreSettled {
+		a.seedsAreSettled = s.node.Agent.FirstRoundPending() == ""
 		a.seedsAt, a.seeds = now, s.node.Agent.Seeds()
 	}
 	return a.seeds
