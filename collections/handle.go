@@ -147,11 +147,11 @@ func (h *handle) Recover(ctx context.Context, p groups.Plan) error {
 }
 
 // Merge merges the collection with a conflicting history, which must be one of the names in Status().Group.Conflicts.
-// Merge of [groups.Group] describes when histories are in conflict.
+// Merge of [groups.Group] describes when histories are in conflict, and when a merge needs an option.
 //
 //go:noinline
-func (h *handle) Merge(ctx context.Context, history string) error {
-	return h.local.Admin().Merge(ctx, history)
+func (h *handle) Merge(ctx context.Context, history string, opts ...groups.MergeOption) error {
+	return h.local.Admin().Merge(ctx, history, opts...)
 }
 
 // RemoveMember removes a node that will not return, so that the collection can tolerate another failure. See

@@ -79,8 +79,8 @@ func (l *Log[T]) RecoveryPlan(ctx context.Context) (groups.Plan, error) {
 func (l *Log[T]) Recover(ctx context.Context, p groups.Plan) error { return l.replica.Recover(ctx, p) }
 
 // Merge merges the log with a conflicting history; see [Map.Merge]. The items of the losing history get new offsets.
-func (l *Log[T]) Merge(ctx context.Context, history string) error {
-	return l.replica.Merge(ctx, history)
+func (l *Log[T]) Merge(ctx context.Context, history string, opts ...groups.MergeOption) error {
+	return l.replica.Merge(ctx, history, opts...)
 }
 
 // RemoveMember removes a node that will not return; see [Map.RemoveMember].

@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -247,27 +248,45 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// MergeOption is an option of [Group.Merge].
+type MergeOption func(*mergeOptions)
+
+type mergeOptions node.MergeOrder
+
+// KeepHistory makes a merge keep the given history, which must be this member's or the conflicting one.
+func KeepHistory(history string) MergeOption { return func(o *mergeOptions) { o.Keep = history } }
+
+// DropWrites lets a merge drop the writes of a history that saves no copy, such as a history in memory.
+func DropWrites() MergeOption { return func(o *mergeOptions) { o.DropWrites = true } }
+
 // Merge ends a conflict between this member's history and another, which must be one of the names in [Status.Conflicts].
 // Two histories are in conflict if each has writes that the other lacks; see docs/operate/split-brain.md. One call on any
-// member of either history is enough. It keeps the history that the conflict's note names, and "mosaik merge --keep" can
-// choose the other.
+// member of either history is enough. It keeps the history that the conflict's note recommends, unless [KeepHistory] chooses.
+// The note recommends neither of two unrelated histories on disk that both have writes, so Merge fails without that option.
 //
 // The merge changes nothing that the kept history has written. A collection also gets those writes of the other history
 // that do not touch the same data. Any other state machine gets none of its commands. With a merge policy or [AvailabilityFirst],
 // such a state machine gets what the policy says instead.
 // Members on disk save a copy of what is dropped, which their [Status] names, and all members report it in
-// [Group.Divergences]. A merge cannot be undone.
+// [Group.Divergences]. If the other history has writes and saves no copy, Merge fails without [DropWrites]. A merge cannot be undone.
 //
 // Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. Merge
 // fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. The kept history needs a
 // leader, and the members of both must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,
 // or [ErrOutcomeUnknown] if the merge may have started. It is safe to call Merge again: no command is applied twice.
-func (g *handle) Merge(ctx context.Context, history string) error {
+func (g *handle) Merge(ctx context.Context, history string, opts ...MergeOption) error {
 	const op = "groups: merge"
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
 	}
-	if outcome, err := g.host.Merge(ctx, g.done, history, ""); err != nil {
+	order := mergeOptions{History: history}
+	for _, opt := range opts {
+		if opt == nil {
+			return notApplied(op, errors.New("an option is nil"))
+		}
+		opt(&order)
+	}
+	if outcome, err := g.host.Merge(ctx, g.done, node.MergeOrder(order)); err != nil {
 		return callFailure(op, outcome, err)
 	}
 	return nil

@@ -3,13 +3,17 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -162,7 +166,19 @@ func followHistoryConflict(s *site) {
 	hosts[0].login()
 	own, other := hosts[0].group.Status().History, hosts[2].group.Status().History
 	s.fail("is neither", "merge NETWORK --yes --keep 0123456789 "+other)
-	s.run("keeping "+own, "merge NETWORK --yes", other, "--keep", own) // the status recommends the other
+	var choice []groups.MergeOption
+	if s.disk {
+		s.fail("neither is recommended", "merge NETWORK --yes "+other)
+	} else {
+		choice = append(choice, groups.KeepHistory(own))
+		s.fail("writes of "+other+" without a copy", "merge NETWORK --yes "+other+" --keep "+own)
+	}
+	refusal := hosts[0].group.Merge(s.Context(), other, choice...)
+	printed := regexp.MustCompile(`"mosaik (merge [^"]* --keep ` + own + ` [^"]*)"`).FindStringSubmatch(fmt.Sprint(refusal))
+	if printed == nil {
+		s.Fatalf("the error has no command that keeps %s: %v", own, refusal)
+	}
+	s.run("keeping "+own, strings.Replace(printed[1], diagnose.ShellQuote(s.sim.Name()), "NETWORK", 1)) // run splits the line at spaces
 	s.increment(2, hosts...)
 }
 

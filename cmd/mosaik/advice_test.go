@@ -31,7 +31,7 @@ var adviceScenarios = map[status.Code]adviceScenario{
 	status.CodeHistoryUnreachable: {run: followHistoryUnreachable},
 	status.CodeTimeBehind:         {run: followTimeBehind},
 	status.CodeNotAllowed:         {run: followNotAllowed},
-	status.CodeHistoryConflict:    {run: followHistoryConflict, diskOnly: true},
+	status.CodeHistoryConflict:    {run: followHistoryConflict},
 	status.CodeLogConflict:        {run: followLogConflict, diskOnly: true},
 	status.CodeDataDamaged:        {run: followDataDamaged, diskOnly: true},
 	status.CodeUnjoinedGroups:     {run: followUnjoinedGroups, diskOnly: true},

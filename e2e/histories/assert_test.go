@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -176,11 +177,12 @@ func (l *lab) wantConflict(serving, offline []*host) {
 	}
 }
 
-// merge ends the conflicts of both data groups on a host whose histories serve.
-func (l *lab) merge(h *host) {
+// merge ends the conflicts of both data groups on a host, and keeps its histories.
+func (l *lab) merge(h *host, opts ...groups.MergeOption) {
 	l.Helper()
-	for g, merge := range map[group]func(context.Context, string) error{theMap: h.seats.Merge, theLedger: h.ledger.Merge} {
-		if err := merge(l.callContext(), h.status(g).Conflicts[0]); err != nil {
+	for g, merge := range map[group]func(context.Context, string, ...groups.MergeOption) error{theMap: h.seats.Merge, theLedger: h.ledger.Merge} {
+		s := h.status(g)
+		if err := merge(l.callContext(), s.Conflicts[0], append(opts, groups.KeepHistory(s.History))...); err != nil {
 			l.Fatalf("merge the %s on %v: %v", g, h, err)
 		}
 	}

@@ -40,8 +40,8 @@ func TestStoresTakeTurns(t *testing.T) {
 	})
 }
 
-// A node that was tried alone, and has cleared its map, joins three hosts with default options. They keep serving because they have
-// more voters, although they have fewer writes, and not even a merge clears their map.
+// A node that was tried alone, and has cleared its map, joins three hosts with default options. They keep serving because they are
+// on disk and have several voters, although they have fewer writes, and not even a merge clears their map.
 func TestTrialNodeJoins(t *testing.T) {
 	runLab(t, func(l *lab) {
 		trial := local(l.add(1, onDisk))[0]

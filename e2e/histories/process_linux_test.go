@@ -163,12 +163,12 @@ func (s *shop) wantUnited(sales ...sale) {
 var printedMerge = regexp.MustCompile(`mosaik merge shop \w+ --keep (\w+) --yes`)
 
 // Two nodes with stores on one host first run at different times. The one with fewer writes stays offline until an operator pastes
-// the command from the status, or changes it to keep the other history. The node whose history is given up saves a copy.
+// one of the two commands from the status. The node whose history is given up saves a copy.
 func TestNodesTakeTurns(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts real processes")
 	t.Parallel()
 	bin, meanwhile := buildCommand(t), sale{"3A", "a buyer during the conflict"}
-	for name, keeper := range map[string]int{"as printed": 0, "the other history": 1} {
+	for name, keeper := range map[string]int{"the serving history": 0, "the other history": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newShop(t, bin)
@@ -187,11 +187,12 @@ func TestNodesTakeTurns(t *testing.T) {
 			s.sell(0, meanwhile)
 			histories := []string{s.seats(0).History, s.seats(1).History}
 			out, _ := s.run(0, "mosaik status shop") // it fails while a group is offline
-			printed := printedMerge.FindStringSubmatch(out)
-			if printed == nil || printed[1] != histories[0] {
-				t.Fatalf("the status has no command that keeps the history %s:\n%s", histories[0], out)
+			printed := printedMerge.FindAllStringSubmatch(out, -1)
+			i := slices.IndexFunc(printed, func(match []string) bool { return match[1] == histories[keeper] })
+			if i < 0 {
+				t.Fatalf("the status has no command that keeps the history %s:\n%s", histories[keeper], out)
 			}
-			if out, err := s.run(0, strings.Replace(printed[0], "--keep "+histories[0], "--keep "+histories[keeper], 1)); err != nil {
+			if out, err := s.run(0, printed[i][0]); err != nil {
 				t.Fatalf("the merge has failed: %v\n%s", err, out)
 			}
 

@@ -17,7 +17,7 @@ import (
 // fakeGroups is a service that supports merges.
 type fakeGroups struct{ *service }
 
-func (fakeGroups) Merge(context.Context, id.ID, string, string) error { return nil }
+func (fakeGroups) Merge(context.Context, id.ID, node.MergeOrder) error { return nil }
 
 // openWithFakeGroups returns a node that runs fakeGroups, and another node that knows its address.
 func openWithFakeGroups(t *testing.T) (n, other *node.Node) {
@@ -44,7 +44,7 @@ func openWithFakeGroups(t *testing.T) (n, other *node.Node) {
 func TestLocalRequestsNeedProof(t *testing.T) {
 	t.Setenv(local.Env, t.TempDir()+"/registry")
 	n, other := openWithFakeGroups(t)
-	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history", ""); err != nil {
+	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), node.MergeOrder{History: "history"}); err != nil {
 		t.Errorf("merge: %v", err)
 	}
 	merge, err := other.Host.Open(t.Context(), n.ID(), "merge/1")

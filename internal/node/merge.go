@@ -18,23 +18,25 @@ const protocolMerge = "merge/1"
 // actionTimeout limits a merge or a similar action. It is shorter than the client's timeout for the response.
 const actionTimeout = 2*stallTimeout - ioTimeout
 
-// mergeRequest has either History or the operator's choice. v0.15 sends and expects both forms.
+// mergeRequest has a Choice, or only a History if a command of v0.15 has sent it. A node of v0.15 accepts both forms, and ignores
+// DropWrites.
 type mergeRequest struct {
-	Proof   string       `json:"proof"`
-	Group   id.ID        `json:"group"`
-	History string       `json:"history"`
-	Choice  *mergeChoice `json:"choice,omitempty"`
+	Proof   string      `json:"proof"`
+	Group   id.ID       `json:"group"`
+	History string      `json:"history"`
+	Choice  *MergeOrder `json:"choice,omitempty"`
 }
 
-type mergeChoice struct {
-	History string `json:"history"`
-	Keep    string `json:"keep"`
+// MergeOrder is an operator's order to merge a group's history with a conflicting history.
+type MergeOrder struct {
+	History    string `json:"history"`               // short name of the conflicting history
+	Keep       string `json:"keep"`                  // short name of either history, or empty for the one that the status recommends
+	DropWrites bool   `json:"drop_writes,omitempty"` // the merge may drop writes without a copy
 }
 
-// Merger is a service that can merge a group's history with a conflicting history, identified by its short name. keep is the name
-// of either history, or empty for the one that the group's status recommends.
+// Merger is a service that can end the conflicts of its groups.
 type Merger interface {
-	Merge(ctx context.Context, group id.ID, history, keep string) error
+	Merge(ctx context.Context, group id.ID, order MergeOrder) error
 }
 
 // serveMerge handles a merge request.
@@ -65,8 +67,8 @@ func (n *Node) merge(req mergeRequest) error {
 	if !n.verifyProof(req.Proof) {
 		return errors.New("the node merges histories only for processes of its user on its host")
 	}
-	c := cmp.Or(req.Choice, &mergeChoice{History: req.History})
-	return withService(n, func(ctx context.Context, m Merger) error { return m.Merge(ctx, req.Group, c.History, c.Keep) })
+	order := cmp.Or(req.Choice, &MergeOrder{History: req.History})
+	return withService(n, func(ctx context.Context, m Merger) error { return m.Merge(ctx, req.Group, *order) })
 }
 
 // withService calls do with the node's group service, which implements S.
@@ -86,10 +88,7 @@ func withService[S any](n *Node, do func(context.Context, S) error) error {
 
 // MergeOn asks a node of the same user on this host to merge its history of a group with a conflicting history, and
 // waits for the result; see [Merger]. The merge may continue after ctx is done.
-func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history, keep string) error {
-	req := &mergeRequest{Group: group, History: history}
-	if keep != "" {
-		req.History, req.Choice = "", &mergeChoice{history, keep}
-	}
+func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, order MergeOrder) error {
+	req := &mergeRequest{Group: group, Choice: &order}
 	return n.requestLocal(ctx, peer, protocolMerge, req, &req.Proof, io.Discard)
 }

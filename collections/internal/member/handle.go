@@ -64,7 +64,7 @@ type GroupAdmin interface {
 	Backup(context.Context, io.Writer) (groups.Index, error)
 	RecoveryPlan(context.Context) (groups.Plan, error)
 	Recover(context.Context, groups.Plan) error
-	Merge(ctx context.Context, history string) error
+	Merge(ctx context.Context, history string, opts ...groups.MergeOption) error
 	RemoveMember(context.Context, mosaik.PeerID) error
 }
 

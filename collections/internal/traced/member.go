@@ -55,9 +55,9 @@ func (h *admin) Recover(ctx context.Context, p groups.Plan) (err error) {
 	return h.GroupAdmin.Recover(ctx, p)
 }
 
-func (h *admin) Merge(ctx context.Context, history string) (err error) {
+func (h *admin) Merge(ctx context.Context, history string, opts ...groups.MergeOption) (err error) {
 	defer h.c.Spans().StartCall(&ctx, "merge").End(&err)
-	return h.GroupAdmin.Merge(ctx, history)
+	return h.GroupAdmin.Merge(ctx, history, opts...)
 }
 
 func (h *admin) RemoveMember(ctx context.Context, peer mosaik.PeerID) (err error) {

@@ -59,27 +59,24 @@ func TestReturningPodDeletesAbandonedHistory(t *testing.T) {
 }
 
 // twoDefinitions starts a cluster and runs first, and then does the same with a second cluster while the first is down. It merges
-// their definitions, of which the longer history wins.
+// their definitions.
 func (f *fleet) twoDefinitions(youngerWins bool, first, second func(*pod)) (older, younger []*pod) {
-	run := func(pods []*pod, use func(*pod), wins bool) {
+	run := func(pods []*pod, use func(*pod)) {
 		f.start(pods...)
 		f.ready(pods...)
 		use(pods[0])
-		for i := 0; wins && i < 8; i++ {
-			pods[0].create(fmt.Sprint("filler", i))
-		}
 		time.Sleep(5 * time.Second)
 	}
 	older, younger = f.add(3), f.add(2)
-	run(older, first, !youngerWins)
+	run(older, first)
 	stop(older...)
-	run(younger, second, youngerWins)
+	run(younger, second)
 	f.start(older...)
-	before := younger[0].group(metastore.MapName).History
-	f.mergeConflict(metastore.MapName, younger[0], older[0])
-	if (younger[0].group(metastore.MapName).History == before) != youngerWins {
-		f.Fatal("the other history has won")
+	winner := older[0]
+	if youngerWins {
+		winner = younger[0]
 	}
+	f.mergeConflict(metastore.MapName, younger[0], older[0], winner)
 	return older, younger
 }
 
@@ -88,11 +85,14 @@ func fillCarts(p *pod) {
 	p.put("carts", "old")
 }
 
-// mergeConflict merges the histories that two pods have of a map.
-func (f *fleet) mergeConflict(name string, a, b *pod) {
+// mergeConflict merges the histories that two pods have of a map, and keeps the history of winner.
+func (f *fleet) mergeConflict(name string, a, b, winner *pod) {
 	f.wait("a conflict in "+name, func() bool { return b.group(name).Online && len(a.group(name).Conflicts) > 0 })
-	must(0, a.merge(name))(f.T)
-	f.wait("the merge of "+name, func() bool { return b.group(name).Online && a.group(name).History == b.group(name).History })
+	kept := winner.group(name).History
+	must(0, a.merge(name, winner))(f.T)
+	f.wait("the merge of "+name, func() bool {
+		return b.group(name).Online && a.group(name).History == kept && b.group(name).History == kept
+	})
 	time.Sleep(10 * time.Second)
 }
 
@@ -114,7 +114,7 @@ func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
 				if !older[0].has("carts", "old") {
 					f.Fatal("the older copy is lost")
 				}
-				f.mergeConflict("carts", younger[0], older[0])
+				f.mergeConflict("carts", younger[0], older[0], older[0])
 				older[0].delete("carts")
 				f.wait("the removal", func() bool {
 					return !slices.ContainsFunc(f.pods, func(p *pod) bool { return p.group("carts").Name != "" })

@@ -243,13 +243,13 @@ func (p *pod) has(name, key string) (found bool) {
 	return found
 }
 
-// merge merges the pod's history of a map with the conflicting one.
-func (p *pod) merge(name string) error {
+// merge merges the pod's history of a map with the conflicting one, and keeps the history of the pod winner.
+func (p *pod) merge(name string, winner *pod) error {
 	h := must(jsoncollection.KindOf("map").Replica(p.net, name, collections.Voter()))(p.f.T)
 	defer h.Close()
 	return h.(interface {
-		Merge(context.Context, string) error
-	}).Merge(p.f.Context(), p.group(name).Conflicts[0])
+		Merge(context.Context, string, ...groups.MergeOption) error
+	}).Merge(p.f.Context(), p.group(name).Conflicts[0], groups.KeepHistory(winner.group(name).History))
 }
 
 func (p *pod) create(name string) {

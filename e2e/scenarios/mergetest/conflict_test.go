@@ -40,11 +40,11 @@ func TestInstallationsMeet(t *testing.T) {
 				l.awaitState(orders, production...)
 				l.awaitState(load, staging...)
 				l.awaitUnited(staging...)
-				if online := united(production); online != c.expect { // only a service serves beside a history with more commands
+				if online := united(production); online != c.expect { // only a history with several voters serves beside a history with more commands
 					l.Errorf("production is online: %v", online)
 				}
 
-				l.orderMerge(production[0])
+				l.orderMerge(production[0], groups.KeepHistory(staging[0].history()))
 				l.awaitState(load, l.hosts...)
 				l.wantCounted(len(orders), production...)
 				l.wantCopy(orders, production[0])

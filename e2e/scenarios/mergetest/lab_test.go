@@ -355,9 +355,9 @@ func (l *lab) awaitConflict() {
 }
 
 // orderMerge resolves the conflict of a host as an operator would.
-func (l *lab) orderMerge(h *host) {
+func (l *lab) orderMerge(h *host, opts ...groups.MergeOption) {
 	l.Helper()
-	if err := h.Merge(l.Context(), h.status().Conflicts[0]); err != nil {
+	if err := h.Merge(l.Context(), h.status().Conflicts[0], opts...); err != nil {
 		l.Fatalf("Merge on host %d: %v", h.index, err)
 	}
 	l.awaitUnited(l.up()...)

@@ -217,7 +217,10 @@ func (r *randomRun) meet() {
 		if other := h.status().Conflicts; r.ordered && len(other) > 0 && ordering.CompareAndSwap(false, true) {
 			member := h.replica
 			r.background.Go(func() {
-				_ = member.Merge(r.Context(), other[0]) // a fault may interrupt the call, which is then repeated
+				// A fault may interrupt the call, which is then repeated.
+				if err := member.Merge(r.Context(), other[0], groups.DropWrites()); err != nil && strings.Contains(err.Error(), "neither is recommended") {
+					_ = member.Merge(r.Context(), other[0], groups.KeepHistory(min(member.status().History, other[0])))
+				}
 				ordering.Store(false)
 			})
 		}

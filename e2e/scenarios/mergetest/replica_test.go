@@ -18,7 +18,7 @@ import (
 type replica interface {
 	RecoveryPlan(context.Context) (groups.Plan, error)
 	Recover(context.Context, groups.Plan) error
-	Merge(ctx context.Context, history string) error
+	Merge(ctx context.Context, history string, opts ...groups.MergeOption) error
 
 	status() groups.Status
 	// state returns the local state.

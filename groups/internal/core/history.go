@@ -206,7 +206,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 		table:     member.NewTable(to.Founders, was.table.Sessions),
 		userIndex: was.userIndex, time: was.time, delivered: was.delivered, applied: was.applied,
 		term: state.GetTerm(), commitIndex: state.GetCommit(), commonIndex: was.commonIndex,
-		lastLeaderContact: was.lastLeaderContact, resumed: was.resumed,
+		lastLeaderContact: was.lastLeaderContact, resumed: was.resumed, hadVoters: was.hadVoters,
 	}
 	r.awaitsDurableSurvivor = !r.table.Durable() && was.hasDurableSurvivor(old, to.HistoryID)
 	r.resetComponents()

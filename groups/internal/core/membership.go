@@ -57,6 +57,7 @@ type membership struct {
 	superseded         bool          // see merger.updateSuperseded
 	outnumbered        bool          // see updateOutnumbered
 	regrown            bool          // enough members have been present since the start of the history
+	hadVoters          bool          // the history or an ancestor has had several voters at once; see noteVoters
 	writeScans         []writeScan   // see merger.hasWritesAfter
 	announcedEmpty     bool          // a peer may have a hello with the flag ProtectsNothing
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions

@@ -67,11 +67,3 @@ func (c *conflictDetector) separatedFromPeer(h *wire.Hello) bool {
 		return c.separatedByRestore(own, c.originOf(p.hello)) && !c.related(p.hello, h.HistoryID, h.Parents)
 	})) > 0
 }
-
-// endsByRestore reports whether this member or a peer is stranded, and follows the restored history of the other by itself.
-func (c *conflictDetector) endsByRestore(h *wire.Hello) bool {
-	if c.related(h, c.historyID, c.ancestry.Parents) {
-		return false
-	}
-	return (h.Condition&wire.Stranded != 0 && !c.ownOrigin().seed.IsZero()) || (c.r.recoverer.stranded() && !c.originOf(h).seed.IsZero())
-}

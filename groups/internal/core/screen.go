@@ -37,7 +37,7 @@ type replayScreen struct {
 func (mg *merger) protectsWrites(p *peer) bool {
 	// A node that ran alone has not seen the data of a service.
 	meetsStranger := wire.CommonPrefix(&mg.ancestry, helloAncestry(p.hello)) == 0 && mg.r.conflicts.protected() && !mg.holdsNoData()
-	return mg.separatedByRecovery(p.hello) || meetsStranger || mg.r.conflicts.needsOrder(p)
+	return meetsStranger || !mg.r.conflicts.verdict(p).Overwritable
 }
 
 // newReplayScreen returns the screen for the history of a peer.

@@ -16,7 +16,7 @@ const lossDetection = 3
 
 // uptime remembers when this member's history and its ancestors have had a leader, and where their latest command
 // is. If a recovered history appears, that distinguishes hosts that have returned from hosts that never failed; see
-// [genesis.Side.Outranks].
+// [genesis.Decide].
 //
 // The periods are not stored. A member learns those that it has missed from its peers, so a rolling restart preserves them.
 type uptime struct {

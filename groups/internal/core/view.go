@@ -72,6 +72,7 @@ func (ms *membership) hasExited(row *member.Row) bool { return ms.exited[row.Non
 // membersChanged invalidates everything that depends on the members and their state.
 func (r *Replica) membersChanged() {
 	r.statusChanged()
+	r.noteVoters()
 	r.recoverer.recheck = true
 	r.confChanger.schedulePlan()
 }

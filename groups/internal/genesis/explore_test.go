@@ -149,8 +149,7 @@ func (w *world) tick() {
 			r, ok := h.seen[o.id]
 			if ok && o.mergeState.Phase == Dissolved && w.rng.Float64() < 0.2 {
 				delete(h.seen, o.id)
-			} else if ok {
-				r.Local = Side{Key: h.key()}
+			} else if ok && r.Outranks(h.key()) {
 				v.Rivals = append(v.Rivals, r)
 			}
 		}

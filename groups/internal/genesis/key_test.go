@@ -36,7 +36,7 @@ func TestOutranks(t *testing.T) {
 		"an old host was recovered to merge":     {with(recovered, kept), larger},
 		"with only a key":                        {old, Side{Key: recovered.Key}},
 	} {
-		if !c.winner.Outranks(c.loser) || c.loser.Outranks(c.winner) {
+		if !c.winner.outranks(c.loser) || c.loser.outranks(c.winner) {
 			t.Errorf("%s: %+v does not outrank %+v", name, c.winner, c.loser)
 		}
 	}
@@ -53,7 +53,7 @@ func TestExactlyOneSideWins(t *testing.T) {
 				Standing: wire.Standing{Ahead: flag(), KeptQuorum: flag()},
 			}
 		}
-		if a, b := side(1), side(2); a.Outranks(b) == b.Outranks(a) {
+		if a, b := side(1), side(2); a.outranks(b) == b.outranks(a) {
 			t.Fatalf("%+v and %+v disagree", a, b)
 		}
 	})

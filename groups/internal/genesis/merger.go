@@ -24,11 +24,10 @@ const (
 	maxBackoff = 8 * time.Second
 )
 
-// Rival is another history whose leader is reachable.
+// Rival is a history that the local history may merge into now, and whose leader is reachable.
 type Rival struct {
-	Side
+	Key
 	Frozen bool
-	Local  Side // the local history, as compared with this rival
 }
 
 // View is the input for a leader's decision.
@@ -90,18 +89,6 @@ type Merger struct {
 	committed    map[ID]uint64 // number of calls that each target has committed; kept across attempts
 }
 
-// Target returns the highest-ranking rival that outranks the local history, or false if there is none.
-func (v *View) Target() (Rival, bool) {
-	var best Rival
-	found := false
-	for _, r := range v.Rivals {
-		if r.ID != r.Local.ID && r.Outranks(r.Local) && (!found || r.Key.Outranks(best.Key)) {
-			best, found = r, true
-		}
-	}
-	return best, found
-}
-
 // Next returns the leader's next action.
 func (m *Merger) Next(v *View) Action {
 	if v.MergeState.Phase == Active {
@@ -154,11 +141,16 @@ func (m *Merger) nextWhileActive(v *View) Action {
 		backoff := min(minBackoff<<min(m.aborts-1, 8), maxBackoff)
 		m.backoffUntil = v.Now + backoff/2 + time.Duration(v.Random(int64(backoff)))
 	}
-	if v.Busy || v.Now < m.backoffUntil {
+	if v.Busy || v.Now < m.backoffUntil || len(v.Rivals) == 0 {
 		return Action{}
 	}
-	best, ok := v.Target()
-	if !ok || best.Frozen {
+	best := v.Rivals[0]
+	for _, r := range v.Rivals[1:] {
+		if r.Outranks(best.Key) {
+			best = r
+		}
+	}
+	if best.Frozen {
 		return Action{}
 	}
 	return Action{Step: DoFreeze, Target: best.Key.ID, Attempt: v.MergeState.Attempt + 1}

@@ -53,7 +53,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		primary = g.quorumReason(s, rejected)
 	}
 	if primary.Code == status.CodeHistoryConflict {
-		primary.Text += s.conflictRemedies(g.svc.node.NetworkName)
+		primary.Text += g.conflictRemedies(s)
 	}
 	if load := g.snapshots.DescribeLoad(); load != "" {
 		primary.Text += "; " + load
@@ -234,7 +234,7 @@ func (g *Group) notes(s *State) reason.List {
 		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply
 			n.Text = "history conflict: this history does not merge with " + strings.Join(s.ConflictNames(), ", ")
 		} else if n.Code == status.CodeHistoryConflict {
-			n.Text += s.conflictRemedies(g.svc.node.NetworkName)
+			n.Text += g.conflictRemedies(s)
 		}
 		notes = append(notes, n)
 	}

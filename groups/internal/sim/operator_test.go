@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,7 +11,7 @@ import (
 )
 
 // resolveConflicts plays an operator who checks the status of all nodes every few seconds, and orders the merges that it
-// recommends.
+// recommends. Without a recommendation, the operator keeps a history that has a leader, and otherwise the one with the lower ID.
 func (r *splitRun) resolveConflicts() {
 	r.w.After(3*time.Second, r.resolveConflicts)
 	for _, n := range r.w.nodes {
@@ -17,9 +19,13 @@ func (r *splitRun) resolveConflicts() {
 			continue
 		}
 		for _, c := range n.Status.Conflicts {
-			if !c.Keep.IsZero() {
+			if !c.Own.HistoryID.IsZero() {
+				choice := c.Own.HistoryID
+				if isLower := bytes.Compare(c.HistoryID[:], choice[:]) < 0; c.Other.Led && (!c.Own.Led || isLower) {
+					choice = c.HistoryID
+				}
 				r.inConflict = append(r.inConflict, n.Status.HistoryID, c.HistoryID)
-				q := &core.Request{Kind: core.RequestMerge, History: c.HistoryID, Keep: c.Keep, Host: func(core.Response) {}}
+				q := &core.Request{Kind: core.RequestMerge, History: c.HistoryID, Keep: cmp.Or(c.Keep, choice), Host: func(core.Response) {}}
 				n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 			}
 		}

@@ -88,7 +88,7 @@ func TestInstallationsStayApart(t *testing.T) {
 		if err := cl.groups[3].Merge(ctx, histories[1]); !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), histories[0]) {
 			t.Errorf("a merge with its own history: %v", err)
 		}
-		if err := cl.groups[3].Merge(ctx, histories[0]); err != nil {
+		if err := cl.groups[3].Merge(ctx, histories[0], groups.KeepHistory(histories[0])); err != nil {
 			t.Fatal(err)
 		}
 		cl.net.WaitFor("one history", func() bool {

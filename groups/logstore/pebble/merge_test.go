@@ -104,7 +104,7 @@ func TestOrderedMergeSavesCommands(t *testing.T) {
 			s := cl.groups[1].Status()
 			return !s.Online && len(s.Conflicts) == 1
 		})
-		if err := cl.groups[1].Merge(t.Context(), kept); err != nil {
+		if err := cl.groups[1].Merge(t.Context(), kept, groups.KeepHistory(kept)); err != nil {
 			t.Fatal(err)
 		}
 		cl.waitInHistory(kept, 0, 1)
@@ -186,7 +186,8 @@ func TestMergeKeepsChosenHistory(t *testing.T) {
 				service, err := host.Attach(node.Of(cl.net.Node(asked)))
 				d.ok(service, err)
 				g := sides[asked].Status().Group
-				d.online(func(ctx context.Context) error { return service.Merge(ctx, g.Group, g.Conflicts[0], kept) })
+				order := node.MergeOrder{History: g.Conflicts[0], Keep: kept}
+				d.online(func(ctx context.Context) error { return service.Merge(ctx, g.Group, order) })
 				cl.net.WaitFor("the kept history", func() bool { return large.Status().Online && large.Status().Group.History == kept })
 				for _, m := range sides {
 					wantEntries(m, map[int]int{1: 10, 2: 20, 3: -3})

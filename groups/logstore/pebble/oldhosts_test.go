@@ -168,7 +168,7 @@ func TestHostOfEarlierRestoreReturns(t *testing.T) {
 		s.wantReport(2, "history conflict", "host1", "restored separately")
 		s.wantValue(1, 2)
 		m := s.maps[2][0]
-		s.online(func(ctx context.Context) error { return m.Merge(ctx, m.Status().Group.Conflicts[0]) })
+		s.online(func(ctx context.Context) error { return m.Merge(ctx, s.history(1), groups.KeepHistory(s.history(1))) })
 		s.wantValue(2, 1, 2)
 	})
 }

@@ -163,8 +163,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: `Choose the history to keep, and run the "mosaik merge" command from the note on a host with a member. It saves a copy of the ` +
-			"other history. If they belong to separate installations, give each its own network name instead.",
+		Action: `Choose the history to keep, and run the "mosaik merge" command from the note on a host with a member. The note says how many ` +
+			"writes the merge may drop, and whether it saves a copy of them. If the histories belong to separate installations, give each its own network name instead.",
 	},
 	status.CodeWritesDropped: {
 		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file on each host. " +

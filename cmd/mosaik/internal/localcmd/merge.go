@@ -17,7 +17,7 @@ import (
 // MergeCommand returns "mosaik merge".
 func MergeCommand() *cobra.Command {
 	var network netflags.Network
-	var yes bool
+	var yes, dropWrites bool
 	var keep string
 	cmd := &cobra.Command{
 		Use:   "merge NETWORK HISTORY",
@@ -27,11 +27,13 @@ command appear in the log and in "mosaik groups". Run it as the user of the serv
 a running member of either history. The history to keep needs a quorum.
 
 --keep chooses the history to keep. Without it, HISTORY must be the history that this host is not
-in, and the command keeps the one that the status recommends.
+in, and the command keeps the one that the status recommends. It recommends neither of two unrelated
+histories on disk that both have writes.
 
 The merge changes nothing that the kept history has written, unless a program's state machine names
 a merge policy. A collection also gets those writes of the other history that do not touch the same
-data. Members on disk save a copy of what is dropped, except for locks. A merge cannot be undone.
+data. Members on disk save a copy of what is dropped, except for locks. If the other history has
+writes and saves no copy, the merge needs --drop-writes. A merge cannot be undone.
 
 Without --yes the command only prints what it would merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,12 +58,13 @@ Without --yes the command only prints what it would merge.`,
 			}
 			if !yes {
 				if i := slices.Index(member.group.NoteCodes, status.CodeHistoryConflict); i >= 0 && i < len(member.group.Notes) {
-					fmt.Fprintln(out, member.group.Notes[i]) // it names the history that the merge keeps by default
+					fmt.Fprintln(out, member.group.Notes[i]) // it describes both histories, and names the one that the merge keeps by default
 				}
 				fmt.Fprintf(out, "nothing was changed; --yes merges %s\n", what)
 				return nil
 			}
-			if err := node.Of(net).MergeOn(ctx, member.node, member.group.ID, history, keep); err != nil {
+			order := node.MergeOrder{History: history, Keep: keep, DropWrites: dropWrites}
+			if err := node.Of(net).MergeOn(ctx, member.node, member.group.ID, order); err != nil {
 				return fmt.Errorf("merge %s: %w", what, err)
 			}
 			fmt.Fprintf(out, "merged %s\n", what)
@@ -70,6 +73,7 @@ Without --yes the command only prints what it would merge.`,
 	}
 	network.Add(cmd)
 	cmd.Flags().StringVar(&keep, "keep", "", "`id` of the history to keep")
+	cmd.Flags().BoolVar(&dropWrites, "drop-writes", false, "merge even if writes are dropped without a copy")
 	cmd.Flags().BoolVar(&yes, "yes", false, "merge the histories instead of only printing them")
 	return cmd
 }
