@@ -191,7 +191,7 @@ func (j *joiner) blockedReason() reason.Reason {
 	switch {
 	case j.hasObstacle(bootstrap.RejectedTicket), j.hasNamesake(), j.hasObstacle(bootstrap.Holder): // they have their own remedies
 	case j.orderEndsWait():
-		text += "; if those hosts are permanently lost, " + j.cfg.Target.Command("recover NETWORK GROUP") + " on this host starts the group without them"
+		text += "; if those hosts are permanently lost, " + j.cfg.Target.Command("recover NETWORK GROUP") + " on this host shows the plan to start without them"
 		fallthrough
 	default:
 		text += "; groups.BootstrapAlone() bootstraps it anyway"

@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/names"
@@ -44,11 +43,11 @@ func (l *loop) obstacles() core.Survey {
 	return s
 }
 
-// mayBootstrapSoon reports whether the member needs the evidence that costs requests. An observer, or a member that lacks a quorum,
-// may wait for a long time whatever the responses are.
+// mayBootstrapSoon reports whether the member needs the evidence that costs requests. An observer, or a member that lacks a quorum
+// and has no proposer to vote for, may wait for a long time whatever the responses are.
 func (l *loop) mayBootstrapSoon() bool {
-	lacksQuorum := len(l.bonds)+1 < genesis.Quorum(l.cfg.Engine.Expect) && l.State().Code == status.CodeTooFewMembers
-	return !l.observes && !lacksQuorum
+	waitsAlone := len(l.bonds) == 0 && l.cfg.Engine.Expect > 1 && l.State().Code == status.CodeTooFewMembers
+	return !l.observes && !waitsAlone
 }
 
 // localProcesses returns the processes on this host that may have the group, or an obstacle if they are unknown. The catalog purges
@@ -161,7 +160,6 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explai
 			explained[n.Peer] = true
 			add(bootstrap.Holder, "", "member %s cannot be reached, but its process %d is running on this host; resume or terminate it",
 				disc.Describe(n.Peer), n.PID)
-			silent[len(silent)-1].Peer = n.Peer
 		}
 	}
 	return slices.Concat(rejected, silent, l.unreachableMembers(unreachable)), explained
@@ -169,61 +167,9 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explai
 
 // holder returns the obstacle for a connected peer that has the group.
 func (l *loop) holder(peer id.PeerID) core.Obstacle {
-	return core.Obstacle{Kind: bootstrap.Holder, Peer: peer, Text: "peer " + l.Names().Describe(peer) +
+	return core.Obstacle{Kind: bootstrap.Holder, Text: "peer " + l.Names().Describe(peer) +
 		" has the group but no bond to this member; if the group is only in its store, open it there"}
 }
-
-// maxAbsent limits loop.absent. Fewer members are enough to block any bootstrap.
-const maxAbsent = 256
-
-// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog.
-func (l *loop) unreachableMembers(listed []discovery.PeerInfo) (list []core.Obstacle) {
-	node := l.svc.node
-	var absent []id.PeerAddr
-	count := func(a id.PeerAddr, until string) {
-		isCounted := slices.ContainsFunc(absent, func(o id.PeerAddr) bool { return o.ID == a.ID || sameHost(o, a) })
-		if !isCounted && len(absent) < maxAbsent && !node.Host.Connected(a.ID) && !l.svc.hasSuccessorAt(a) {
-			absent = append(absent, a)
-			text := "member " + node.Disc.Describe(a.ID) + " cannot be reached" + until
-			list = append(list, core.Obstacle{Kind: bootstrap.SilentMember, Peer: a.ID, Text: text})
-		}
-	}
-	// A peer entry does not say whether a member has a store. Unless a hello has told, the others are taken to be like this member.
-	if onDisk := l.cfg.Engine.Durable && !l.inMemoryHistory; !onDisk {
-		for _, p := range listed {
-			count(p.Addr(), "; unless it returns, its peer entry expires at "+humanize.Timestamp(node.Disc.ExpiresAt(p)))
-		}
-		return list
-	}
-	for _, a := range l.absent {
-		count(a, "")
-	}
-	for _, p := range listed {
-		count(p.Addr(), "")
-	}
-	l.absent = absent
-	var peers []id.PeerID
-	for _, a := range absent {
-		peers = append(peers, a.ID)
-	}
-	if len(peers) > 0 { // a removed member must keep looking for the voters
-		l.expectMembers(peers)
-	}
-	return list
-}
-
-// hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without its key.
-func (s *Service) hasSuccessorAt(a id.PeerAddr) bool {
-	for p := range s.node.Disc.Catalog().All() {
-		if sameHost(p.Addr(), a) && (p.ID() == s.node.ID() || s.node.Host.Connected(p.ID())) {
-			return true
-		}
-	}
-	return false
-}
-
-// sameHost reports whether two peers listen at the same addresses. One common address proves nothing, because it may be private.
-func sameHost(a, b id.PeerAddr) bool { return len(a.Addrs) > 0 && slices.Equal(a.Addrs, b.Addrs) }
 
 // peersWithUnknownGroups returns the peers, including lost peers, that may be in any group.
 func (s *Service) peersWithUnknownGroups() (peers []discovery.PeerInfo) {

@@ -39,7 +39,7 @@ const (
 type rollCall struct {
 	mu       sync.Mutex
 	latest   map[question]rollCallResponse
-	inFlight map[question]bool
+	inFlight map[question]time.Duration // by the time of the request
 }
 
 // question identifies a request of the roll call.
@@ -61,8 +61,8 @@ func (r *rollCallResponse) has(group id.ID) bool {
 	return found
 }
 
-// ask returns the latest response to a question, and reports whether it is recent enough for this member. It calls request in the
-// background if the next request is due.
+// ask returns the latest response to a question if it is recent enough for this member, and otherwise only the time of the request
+// in progress. It calls request in the background if the next request is due.
 func (l *loop) ask(q question, request func(context.Context, id.PeerID) ([]id.ID, error)) (r rollCallResponse, ok bool) {
 	s := l.svc
 	c, now := &s.rollCall, s.now()
@@ -70,8 +70,8 @@ func (l *loop) ask(q question, request func(context.Context, id.PeerID) ([]id.ID
 	defer c.mu.Unlock()
 	r = c.latest[q]
 	ok = r.asked > max(l.openedAt, l.bondLostAt)
-	if due := !ok || now-r.ended >= rollCallInterval; due && !c.inFlight[q] {
-		c.inFlight[q] = true
+	if due := !ok || now-r.ended >= rollCallInterval; due && c.inFlight[q] == 0 {
+		c.inFlight[q] = now
 		s.background(func() {
 			groups, err := request(s.ctx, q.peer)
 			if err != nil {
@@ -86,7 +86,10 @@ func (l *loop) ask(q question, request func(context.Context, id.PeerID) ([]id.ID
 		})
 	}
 	// A failure does not expire, because the next request may take long to time out.
-	return r, ok && (r.failed || now-r.ended < rollCallTTL)
+	if ok && (r.failed || now-r.ended < rollCallTTL) {
+		return r, true
+	}
+	return rollCallResponse{asked: c.inFlight[q]}, false
 }
 
 // HeldGroups returns the groups that the node has open or in a store, with which it responds to a roll call.
@@ -96,8 +99,11 @@ func (s *Service) HeldGroups() ([]id.ID, error) {
 	s.mu.Lock()
 	held := slices.Collect(maps.Keys(s.groups))
 	s.mu.Unlock()
+	isUnused := s.node.UnusedCollections() // the copy of a deleted collection must not block its successor
 	for _, g := range stored {
-		held = append(held, g.ID)
+		if !isUnused(g.ID, s.node.ID()) {
+			held = append(held, g.ID)
+		}
 	}
 	return held, err
 }
@@ -121,10 +127,11 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 	asks := l.mayBootstrapSoon()
 	s := core.Survey{Recent: l.svc.now() < lateRoutesTimeout, Complete: asks}
 	var pending id.PeerID
-	// lacks reports whether a peer has responded that it lacks the group. silent is set if it cannot be asked.
-	lacks := func(peer id.PeerID) (lacks, silent bool) {
+	// lacks reports whether a peer has responded that it lacks the group. silent is set if it cannot be asked. A peer that is not
+	// connected gets the time toConnect.
+	lacks := func(peer id.PeerID, toConnect time.Duration) (lacks, silent bool) {
 		switch r, ok := l.ask(question{peer: peer}, node.GroupsHeldBy); {
-		case !ok && node.Host.Connected(peer):
+		case !ok && (node.Host.Connected(peer) || l.svc.now() < r.asked+toConnect):
 			pending = peer
 		case !ok || r.failed:
 			silent = true
@@ -138,6 +145,10 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 	}
 	// A single member waits for all seeds, so it must not count those that have responded once, and have exited since.
 	countsLostSeeds := engine.NeedsRollCall || (engine.SpansHosts && engine.Expect > 1)
+	toConnect := rollCallInterval
+	if engine.Created { // silent seeds never block it
+		toConnect = 0
+	}
 	for _, seed := range seeds.Hosts {
 		silent := seed.Silent || seed.ID.IsZero()
 		if l.bonds[seed.ID] != nil || explained[seed.ID] {
@@ -145,7 +156,7 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 		}
 		if asks && countsLostSeeds && !seed.ID.IsZero() {
 			var lacking bool
-			lacking, silent = lacks(seed.ID)
+			lacking, silent = lacks(seed.ID, toConnect)
 			explained[seed.ID] = true
 			s.Lacking += int(oneIf(lacking))
 		}
@@ -161,7 +172,7 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 		switch peer := p.ID(); {
 		case l.bonds[peer] != nil || explained[peer]:
 		case node.Host.Connected(peer) || catalog.Len() <= len(l.bonds)+maxAsked:
-			lacks(peer)
+			lacks(peer, 0)
 		default:
 			s.Complete = false
 		}

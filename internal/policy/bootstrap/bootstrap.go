@@ -44,7 +44,7 @@ type Obstacle struct {
 	Kind Kind
 	Text string      // describes the problem and its remedy
 	Code status.Code // set only if the configuration has to change
-	Peer id.PeerID   // the member of a SilentMember or a Holder, or zero
+	Peer id.PeerID   // the member of a SilentMember, or zero
 }
 
 // Survey is what the driver of a member has found out about the hosts to which that member has no bond.
@@ -125,8 +125,8 @@ func (e *Evidence) blockedBy(k Kind, n int) bool {
 	switch {
 	case e.Alone:
 		return k == Namesake
-	case k == Holder:
-		return !ordered
+	case k == Holder: // it is not absent, but it may only have the backup
+		return !e.Restoring
 	case k == SilentMember:
 		return !ordered && (needsAll || (e.hasQuorum() && many))
 	case k != SilentSeed:
