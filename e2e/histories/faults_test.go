@@ -24,9 +24,18 @@ func (r *run) injectFaults() {
 			faults = append(faults, damage...)
 		}
 	}
+	if r.rng.IntN(3) == 0 {
+		faults = append(faults, r.closeSome, r.replaceWhileClosed)
+	}
+	changes := r.fleetChanges()
 	r.firstStart()
-	for range 8 + r.rng.IntN(10) {
-		if remedies := r.remedies(); len(remedies) > 0 && r.rng.IntN(5) < 2 {
+	steps := 8 + r.rng.IntN(10)
+	changeAt := pick(r.rng, 0, r.rng.IntN(steps))
+	for step := 0; step < steps; step++ {
+		if step == changeAt && len(changes) > 0 {
+			pick(r.rng, changes...)()
+			steps -= 4 // it takes as long as several faults
+		} else if remedies := r.remedies(); len(remedies) > 0 && r.rng.IntN(5) < 2 {
 			pick(r.rng, remedies...)()
 		} else {
 			pick(r.rng, faults...)()
@@ -46,6 +55,9 @@ func (r *run) remedies() (steps []func()) {
 	if len(r.unmounted) > 0 {
 		steps = append(steps, r.mount)
 	}
+	if len(r.servers) > r.size {
+		steps = append(steps, r.scaleDown)
+	}
 	return steps
 }
 
@@ -60,7 +72,7 @@ func (r *run) firstStart() {
 	case way == 2 && !r.servers[0].local:
 		r.record("start all hosts without their groups")
 		r.boot(hosts...)
-		time.Sleep(5 * time.Second)
+		r.pass(5 * time.Second)
 		r.partition()
 	}
 	r.launch(hosts)
@@ -103,12 +115,17 @@ func (r *run) pass(d time.Duration) {
 
 // some selects one of the hosts, or less often several or all of them.
 func (r *run) some(hosts []*host) []*host {
-	hosts = slices.Clone(hosts)
-	r.rng.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
-	return hosts[:min(len(hosts), pick(r.rng, 1, 1, 1, 1, 1, 1, 2, 2, 1+r.rng.IntN(len(r.hosts))))]
+	return r.shuffled(hosts)[:min(len(hosts), pick(r.rng, 1, 1, 1, 1, 1, 1, 2, 2, 1+r.rng.IntN(len(r.hosts))))]
 }
 
-func (r *run) down() []*host { return filter(r.hosts, func(h *host) bool { return !h.running() }) }
+func (r *run) shuffled(hosts []*host) []*host {
+	hosts = slices.Clone(hosts)
+	r.rng.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts
+}
+
+// down returns the hosts that do not run, or have not opened the groups.
+func (r *run) down() []*host { return filter(r.hosts, func(h *host) bool { return !h.isOpen() }) }
 
 // launch starts the programs of hosts, and their nodes unless these run already.
 func (r *run) launch(hosts []*host) {
@@ -130,12 +147,17 @@ func (r *run) halt(hosts []*host) {
 	if way == "power off" && r.servers[0].local {
 		way = "kill"
 	}
+	r.haltBy(way, hosts)
+}
+
+func (r *run) haltBy(way string, hosts []*host) {
 	for _, h := range filter(hosts, (*host).running) {
 		r.record("%s %v", way, h)
 		r.oracle.observe()
 		switch p := r.programs[h]; way {
 		case "shut down":
 			p.stop()
+			r.oracle.departs(h)
 			r.shutDown(h)
 		case "kill":
 			p.crash(func() { r.kill(h) })
@@ -144,6 +166,35 @@ func (r *run) halt(hosts []*host) {
 		}
 		r.oracle.stopped(h)
 	}
+}
+
+// closeOn stops the programs of those of the hosts that are members, and closes their groups. The nodes keep running.
+func (r *run) closeOn(hosts []*host) {
+	for _, h := range filter(hosts, (*host).isMember) {
+		r.record("close the groups on %v", h)
+		r.oracle.observe()
+		r.programs[h].stop()
+		r.oracle.departs(h)
+		r.closeGroups(h)
+		r.oracle.stopped(h)
+	}
+}
+
+func (r *run) closeSome() { r.closeOn(r.some(r.hosts)) }
+
+// replaceWhileClosed closes the groups everywhere, and opens them on a majority of the servers, which have lost their data meanwhile.
+func (r *run) replaceWhileClosed() {
+	r.closeOn(r.hosts)
+	hosts := r.shuffled(filter(r.servers, r.isMounted))
+	hosts = hosts[:min(len(hosts), len(r.servers)/2+1)]
+	r.halt(hosts)
+	if r.medium == onDisk {
+		for _, h := range hosts {
+			r.replaceDisk(h)
+		}
+	}
+	r.launch(hosts)
+	r.pass(8 * time.Second)
 }
 
 func (r *run) stopSome()  { r.halt(r.some(r.up())) }
@@ -235,11 +286,11 @@ func (r *run) attach(h *host, v volume, what string) volume {
 func (r *run) isMounted(h *host) bool { _, unmounted := r.unmounted[h]; return !unmounted }
 
 // replace destroys the disks of some hosts.
-func (r *run) replace() {
-	r.damageDisks(r.some(filter(r.servers, r.isMounted)), func(h *host) {
-		delete(r.images, h)
-		r.oracle.destroy(r.attach(h, r.emptyVolume(h), "an empty disk").data)
-	})
+func (r *run) replace() { r.damageDisks(r.some(filter(r.servers, r.isMounted)), r.replaceDisk) }
+
+func (r *run) replaceDisk(h *host) {
+	delete(r.images, h)
+	r.oracle.destroy(r.attach(h, r.emptyVolume(h), "an empty disk").data)
 }
 
 // unmount lets some hosts run on an empty directory until their volumes are mounted.

@@ -26,16 +26,19 @@ var (
 type deployment struct {
 	name  string
 	setUp func(l *lab, servers []*host)
+	// replaceable means that no host depends on the address of a particular server, so new hosts can replace all servers.
+	replaceable bool
 }
 
 var deployments = []deployment{
-	{"one-host", func(l *lab, servers []*host) { local(servers); l.multicast = true }},
-	{"list", func(_ *lab, servers []*host) { listed(servers) }},
-	{"lan-and-number", func(l *lab, servers []*host) { expecting(len(servers), servers); l.multicast = true }},
-	{"seed-and-number", func(_ *lab, servers []*host) { withPeers(servers[:1], expecting(len(servers), servers)[1:]) }},
-	{"list-and-number", func(_ *lab, servers []*host) { expecting(len(servers), listed(servers)) }},
-	{"workers", func(l *lab, servers []*host) { withPeers(listed(servers), l.add(2, inMemory)) }},
-	{"clients", func(l *lab, servers []*host) {
+	{name: "one-host", setUp: func(l *lab, servers []*host) { local(servers); l.multicast = true }},
+	{name: "list", setUp: func(_ *lab, servers []*host) { listed(servers) }},
+	{name: "lan-and-number", replaceable: true, setUp: func(l *lab, servers []*host) { expecting(len(servers), servers); l.multicast = true }},
+	{name: "seed-and-number", setUp: func(_ *lab, servers []*host) { withPeers(servers[:1], expecting(len(servers), servers)[1:]) }},
+	{name: "list-and-number", replaceable: true, setUp: func(_ *lab, servers []*host) { expecting(len(servers), listed(servers)) }},
+	{name: "name-and-number", replaceable: true, setUp: func(_ *lab, servers []*host) { expecting(len(servers), named(servers)) }},
+	{name: "workers", setUp: func(l *lab, servers []*host) { withPeers(listed(servers), l.add(2, inMemory)) }},
+	{name: "clients", setUp: func(l *lab, servers []*host) {
 		for _, h := range withPeers(expecting(len(servers), listed(servers)), l.add(2, inMemory)) {
 			h.client = true
 		}
@@ -43,12 +46,13 @@ var deployments = []deployment{
 }
 
 // TestDeployments runs the deployments of the manual with default options under random faults, while all hosts sell seats and
-// compete for a lock. No acknowledged write may disappear, the lock may never have two holders, and a group must serve again if
-// the data of a quorum has survived. [oracle] has the exact rules and their exceptions, and the test logs how often each applied.
+// compete for a lock. No group may start while the rules of the bootstrap forbid it, no acknowledged write may disappear, the lock
+// may never have two holders, and a group must serve again if the data of a quorum has survived. Finally, an operator types the
+// commands that the status prints. [oracle] has the exact rules and their exceptions, and the test logs how often each applied.
 func TestDeployments(t *testing.T) {
 	// A seed needs little memory, so fewer garbage collections also suit the later tiers.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	seeds, totals := cmp.Or(*seedCount, tier.Pick[uint64](14, 56, 1000)), map[outcome]int{}
+	seeds, totals := cmp.Or(*seedCount, tier.Pick[uint64](16, 56, 1000)), map[outcome]int{}
 	for i := range seeds {
 		seed := *firstSeed + i
 		// Consecutive seeds cover all deployments in both media.
@@ -60,6 +64,7 @@ func TestDeployments(t *testing.T) {
 				r.injectFaults()
 				r.repair()
 				r.check()
+				r.followAdvice()
 				for o := range r.oracle.outcomes {
 					totals[o]++
 				}
@@ -71,12 +76,21 @@ func TestDeployments(t *testing.T) {
 	}
 }
 
+// fleet is a lab whose servers change.
+type fleet struct {
+	*lab
+	deployment deployment
+	servers    []*host
+	medium     medium // of the servers
+	size       int    // the permanent count of servers
+	// oversized means that there have been more servers than the number of members, or than the list without a number.
+	oversized bool
+}
+
 // run is one seed of the model.
 type run struct {
-	*lab
-	rng      *rand.Rand // determines the schedule, which does not depend on what the nodes do
-	servers  []*host
-	medium   medium // of the servers
+	*fleet
+	rng      *rand.Rand // determines the schedule, which depends on the nodes only through their readiness in a roll-out
 	oracle   *oracle
 	programs map[*host]*program
 	quiet    atomic.Bool // the programs make few calls, so that a long wait is cheap
@@ -90,18 +104,23 @@ type run struct {
 }
 
 func newRun(l *lab, seed uint64, d deployment, m medium) *run {
-	r := &run{lab: l, rng: rand.New(rand.NewPCG(seed, 0x686973746f7279)), medium: m, started: time.Now(),
+	r := &run{fleet: &fleet{lab: l, deployment: d, medium: m}, rng: rand.New(rand.NewPCG(seed, 0x686973746f7279)), started: time.Now(),
 		programs: map[*host]*program{}, images: map[*host]volume{}, unmounted: map[*host]volume{}}
-	r.servers = l.add(pick(r.rng, 3, 3, 3, 5), m)
+	r.size = pick(r.rng, 3, 3, 3, 3, 3, 4, 5, 5)
+	r.servers = l.add(r.size, m)
 	d.setUp(l, r.servers)
+	if number := r.servers[0].members; number == 4 || number == 5 && r.rng.IntN(2) == 0 {
+		expecting(3, r.servers)
+		r.oversized = true
+	}
 	keyFiles := m == inMemory && r.rng.IntN(3) == 0
 	if keyFiles {
 		for _, h := range r.servers {
 			h.key = h.String()
 		}
 	}
-	r.oracle = newOracle(l, r.servers, r.record)
-	r.record("%d servers, key files in memory: %t", len(r.servers), keyFiles)
+	r.oracle = newOracle(r.fleet, r.record)
+	r.record("%d servers with the number %d, key files in memory: %t", r.size, r.servers[0].members, keyFiles)
 	return r
 }
 
@@ -165,7 +184,8 @@ func (r *run) servesAsPromised(g group) bool {
 	someServe := len(failing) < len(hosts)
 	switch o := r.oracle; {
 	case len(failing) == 0:
-	case someServe && o.mayStayApart(g), o.waitsForRemnant(g): // checkWrites counts these
+	case o.mayStayApart(g) && (someServe || o.waitsForRemnant(g)) && all(failing, func(h *host) bool { return o.mayYield(h, g) }):
+		// checkWrites counts these.
 	case someServe && g == theLock && all(failing, o.isLockRemnant):
 		o.outcomes[lockRemnant] = true
 	case o.hasSplitLogs(g):

@@ -1,6 +1,7 @@
 package histories
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// outcome is something that the model counts. All but the first are exceptions from its checks.
+// outcome is something that the model counts. All but the first and the operator's commands are exceptions from its checks.
 type outcome string
 
 const (
@@ -22,11 +23,15 @@ const (
 	lostToOldDisk      outcome = "write lost: an old disk returned, and no reachable peer could recognize it"
 	keptApart          outcome = "write kept in a second history, which waits for an operator"
 	quorumDestroyed    outcome = "a group waits for an operator, because the data of a quorum is lost"
-	yieldsToRemnant    outcome = "a group waits for an operator, because it is in conflict with a larger history that has no quorum"
+	yieldsToRemnant    outcome = "a group waits for an operator, because it is in conflict with a history that prevails but cannot serve"
 	splitByOldDisk     outcome = "members disagree or stall after an old disk that no reachable peer could recognize"
 	lockRemnant        outcome = "the lock serves, except on the members that are left of a history without a quorum"
 	lockOnOldDisk      outcome = "two lock holders: an old disk returned, and no reachable peer could recognize it"
 	lockOnRevivedDisks outcome = "two lock holders: a majority bootstrapped the lock without its volumes, and then got them back"
+	lockBeyondNumber   outcome = "two lock holders: among more hosts than the number, a quorum of empty hosts reached no node with the lock"
+	typedMerge         outcome = "the operator has typed a merge"
+	typedRecovery      outcome = "the operator has typed a recovery"
+	needsStoppedNode   outcome = "the status asks for a step on a stopped node, which the operator of the model does not take"
 	lockNotPromised    outcome = "two lock holders among nodes that share neither a list nor a number"
 )
 
@@ -34,7 +39,7 @@ const (
 // images. Members record each other's progress every 30 s, and the programs pause for up to 15 s.
 const recognitionTime = 45 * time.Second
 
-// write is an attempt to sell a seat. Its buyer is unique.
+// write is an attempt to sell a seat. Its buyer is unique, and is no part of another buyer's name.
 type write struct {
 	sale
 	group        group
@@ -77,14 +82,17 @@ type membership struct {
 // oracle decides what the groups owe to their users, from the faults and from the public status and local reads of the members.
 // The run calls observe before each fault, so the network is constant between two observations.
 type oracle struct {
-	*lab
-	servers []*host
-	record  func(format string, args ...any)
+	*fleet
+	record func(format string, args ...any)
 
 	attached    map[*host]*storage
 	existing    map[*storage]bool // the attached storages and the unmounted volumes, but no images
 	memberships map[group]map[string]membership
-	outnumbered map[group]bool // at some time, the hosts without the group's data were a majority
+	origins     map[group]map[string]*origin // by history
+	views       map[*process]*view
+	observed    time.Time      // the time of the previous observation
+	restarts    map[group]int  // how often empty hosts have bootstrapped the group again, as the rules permit
+	recovered   map[group]bool // an operator has ordered a recovery, which overrides those rules
 	misled      map[group]bool // an old disk has had a leader while no reachable peer could recognize it
 	lockRevived bool           // a volume has brought back a history of the lock after its host had joined another
 
@@ -103,14 +111,15 @@ type holder struct {
 	lease *collections.Lease
 }
 
-func newOracle(l *lab, servers []*host, record func(string, ...any)) *oracle {
-	o := &oracle{lab: l, servers: servers, record: record, attached: map[*host]*storage{}, existing: map[*storage]bool{},
-		memberships: map[group]map[string]membership{}, outnumbered: map[group]bool{}, misled: map[group]bool{},
+func newOracle(f *fleet, record func(string, ...any)) *oracle {
+	o := &oracle{fleet: f, record: record, attached: map[*host]*storage{}, existing: map[*storage]bool{},
+		memberships: map[group]map[string]membership{}, origins: map[group]map[string]*origin{}, views: map[*process]*view{},
+		restarts: map[group]int{}, recovered: map[group]bool{}, misled: map[group]bool{},
 		writes: map[string]*write{}, holders: map[*process]holder{}, outcomes: map[outcome]bool{}}
 	for _, g := range allGroups {
-		o.memberships[g] = map[string]membership{}
+		o.memberships[g], o.origins[g] = map[string]membership{}, map[string]*origin{}
 	}
-	for _, h := range l.hosts {
+	for _, h := range f.hosts {
 		o.attach(h, o.newStorage(h.dir))
 	}
 	return o
@@ -121,7 +130,7 @@ func (o *oracle) begin(g group, seat, seller string) *write {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.attempts++
-	w := &write{group: g, began: time.Now(), Seat: seat, Buyer: fmt.Sprint(seller, "#", o.attempts)}
+	w := &write{group: g, began: time.Now(), Seat: seat, Buyer: fmt.Sprintf("%s#%05d", seller, o.attempts)}
 	o.writes[w.Buyer] = w
 	return w
 }
@@ -161,6 +170,8 @@ func (o *oracle) checkOverlaps() {
 			o.outcomes[lockOnRevivedDisks] = true
 		case o.misled[theLock]:
 			o.outcomes[lockOnOldDisk] = true
+		case o.oversized && o.restarts[theLock] > 0:
+			o.outcomes[lockBeyondNumber] = true
 		default:
 			o.Error(overlap)
 		}
@@ -201,12 +212,12 @@ func (o *oracle) image(h *host, dir string) *storage {
 func (o *oracle) attach(h *host, s *storage) *storage {
 	previous := o.attached[h]
 	o.attached[h], o.existing[s] = s, true
-	o.countEmptyHosts()
 	return previous
 }
 
 func (o *oracle) started(h *host) { o.attached[h].peer = h.net.ID() }
 
+// stopped records that a host has stopped, or has closed its groups.
 func (o *oracle) stopped(h *host) {
 	s := o.attached[h]
 	s.lastUsed = time.Now()
@@ -219,7 +230,7 @@ func (o *oracle) stopped(h *host) {
 // remount records that a host gets its volume back, and loses the directory that it has used meanwhile.
 func (o *oracle) remount(volume, standIn *storage) {
 	before, meanwhile := volume.replicas[theLock].history, standIn.replicas[theLock].history
-	o.lockRevived = o.lockRevived || before != "" && meanwhile != "" && before != meanwhile && o.outnumbered[theLock]
+	o.lockRevived = o.lockRevived || before != "" && meanwhile != "" && before != meanwhile && o.restarts[theLock] > 0
 	// For a group in which the host has taken part with the same key, the volume is an old disk.
 	if standIn.peer == volume.peer {
 		o.outdate(volume, standIn)
@@ -245,7 +256,6 @@ func (o *oracle) outdate(old, newer *storage) {
 			}
 		}
 	}
-	o.countEmptyHosts()
 }
 
 // destroy records the loss of a storage. That excuses the loss of a write only if a majority of the voters has lost its data, and no
@@ -255,7 +265,7 @@ func (o *oracle) destroy(s *storage) {
 	defer o.mu.Unlock()
 	delete(o.existing, s)
 	excuse := lostWithMemory
-	if o.servers[0].dir != "" {
+	if o.medium == onDisk {
 		excuse = lostWithDisks
 	}
 	for _, g := range dataGroups {
@@ -311,23 +321,32 @@ func (o *oracle) quorumSurvives(g group) bool {
 	return len(o.memberships[g]) == 0
 }
 
-// countEmptyHosts notices when the servers without a group's data are enough to bootstrap a second history.
-func (o *oracle) countEmptyHosts() {
-	for _, g := range allGroups {
-		empty := filter(o.servers, func(h *host) bool { return o.attached[h] == nil || o.attached[h].replicas[g].history == "" })
-		if len(o.memberships[g]) > 0 && 2*len(empty) > len(o.servers) {
-			o.outnumbered[g] = true
-		}
+// mayStayApart reports whether a group has two histories after a bootstrap that no rule could prevent. They wait for an operator.
+func (o *oracle) mayStayApart(g group) bool {
+	inConflict := func(h *host) bool { return h.isMember() && len(h.status(g).Conflicts) > 0 }
+	return o.restarts[g] > 0 && slices.ContainsFunc(o.hosts, inConflict)
+}
+
+// mayYield reports whether a host may reject calls during a conflict. A history with a quorum keeps serving if it is on disk and
+// has several voters, or is the oldest in memory, has had several voters, and has half of its expected members.
+func (o *oracle) mayYield(h *host, g group) bool {
+	if !h.isMember() {
+		return true // a client may have reached either history
+	}
+	history := h.status(g).History
+	switch intact, voters := o.intactVoters(g, history); {
+	case 2*intact <= voters:
+		return true
+	case o.medium == onDisk:
+		return voters == 1
+	default:
+		return !o.isOldest(g, history) || !o.origins[g][history].severalVoters || 2*len(o.membersOf(g, history)) < cmp.Or(h.members, len(h.seeds))
 	}
 }
 
-// mayStayApart reports whether a group has two histories for a reason that no rule can prevent: stores on one host that were not in
-// use at the same time, or a majority of empty hosts. Such histories wait for an operator.
-func (o *oracle) mayStayApart(g group) bool {
-	members := filter(o.hosts, (*host).isMember)
-	inConflict := slices.ContainsFunc(members, func(h *host) bool { return len(h.status(g).Conflicts) > 0 })
-	storesOnOneHost := o.servers[0].local && o.servers[0].dir != ""
-	return inConflict && (o.outnumbered[g] || storesOnOneHost)
+// membersOf returns the running members that are in a history.
+func (o *oracle) membersOf(g group, history string) []*host {
+	return filter(o.hosts, func(h *host) bool { return h.isMember() && h.status(g).History == history })
 }
 
 // hasSplitLogs reports whether an old disk that went unrecognized has visibly led to two different logs of one history. For the data
@@ -356,25 +375,24 @@ func (o *oracle) isLockRemnant(h *host) bool {
 		return false
 	}
 	intact, voters := o.intactVoters(theLock, h.status(theLock).History)
-	return o.outnumbered[theLock] && 2*intact <= voters
+	return o.restarts[theLock] > 0 && 2*intact <= voters
 }
 
-// waitsForRemnant reports whether the history that prevails in a conflict, by its number of voters, may be one without a quorum.
+// waitsForRemnant reports whether one of the histories in a conflict cannot serve by itself, so that none serves if it prevails.
 func (o *oracle) waitsForRemnant(g group) bool {
-	var withQuorum, without int // the most voters of such a history
-	for _, h := range filter(o.hosts, (*host).isMember) {
-		if intact, voters := o.intactVoters(g, h.status(g).History); 2*intact > voters {
-			withQuorum = max(withQuorum, voters)
-		} else {
-			without = max(without, h.status(g).Voters)
-		}
+	isRemnant := func(h *host) bool {
+		history := h.status(g).History
+		intact, voters := o.intactVoters(g, history)
+		tooFew := o.medium == inMemory && 2*len(o.membersOf(g, history)) < cmp.Or(h.members, len(h.seeds))
+		return history != "" && (2*intact <= voters || tooFew)
 	}
-	return g != theLock && o.mayStayApart(g) && without >= withQuorum
+	return g != theLock && o.mayStayApart(g) && slices.ContainsFunc(filter(o.hosts, (*host).isMember), isRemnant)
 }
 
 // observe reads the status and the state of all running members.
 func (o *oracle) observe() {
 	members := filter(o.hosts, (*host).isMember)
+	o.observeContacts()
 	for _, g := range allGroups {
 		statuses := map[*host]groups.Status{}
 		for _, h := range members {
@@ -395,8 +413,9 @@ func (o *oracle) observe() {
 		for _, h := range o.hosts {
 			o.observePeers(h, g, statuses)
 		}
+		o.checkBootstraps(g, members, statuses)
 	}
-	o.countEmptyHosts()
+	o.observed = time.Now()
 	o.checkOverlaps()
 }
 
@@ -450,7 +469,7 @@ func (o *oracle) observeState(h *host, g group, s groups.Status) {
 func (o *oracle) observeOldDisk(h *host, g group, status groups.Status) {
 	s := o.attached[h]
 	recognizes := func(peer *host) bool {
-		return peer.running() && peer.side == h.side && o.attached[peer].replicas[g].seen[s.peer].After(s.lastUsed)
+		return peer.isMember() && peer.side == h.side && o.attached[peer].replicas[g].seen[s.peer].After(s.lastUsed)
 	}
 	if s.replicas[g].missing == nil || status.Leader.IsZero() || slices.ContainsFunc(o.servers, recognizes) {
 		return
@@ -479,6 +498,19 @@ func (o *oracle) observePeers(h *host, g group, statuses map[*host]groups.Status
 		}
 	}
 	r.together = together
+}
+
+// kept returns the acknowledged writes of a group that a replica has applied.
+func (o *oracle) kept(g group) (writes []*write) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, w := range o.writes {
+		if w.group == g && !w.acknowledged.IsZero() && o.exists(w) {
+			writes = append(writes, w)
+		}
+	}
+	slices.SortFunc(writes, func(a, b *write) int { return a.acknowledged.Compare(b.acknowledged) })
+	return writes
 }
 
 // checkWrites checks that all members that serve have all acknowledged writes, unless an exception applies.

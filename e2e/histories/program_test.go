@@ -39,15 +39,19 @@ func (r *run) startProgram(h *host) *program {
 	return p
 }
 
-// stop ends the calls in progress, and releases the lock.
+// stop ends the calls in progress, and releases the lock. The program is nil on a host that has never opened the groups.
 func (p *program) stop() {
-	p.cancel()
-	p.loops.Wait()
+	if p != nil {
+		p.cancel()
+		p.loops.Wait()
+	}
 }
 
 // crash calls kill, and gives the program no opportunity to release the lock.
 func (p *program) crash(kill func()) {
-	p.oracle.released(p.process)
+	if p != nil {
+		p.oracle.released(p.process)
+	}
 	kill()
 	p.stop()
 }
