@@ -238,7 +238,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Names:       cfg.Names,
 		Bootstrap:   cfg.Bootstrap,
 		Peers:       cfg.Peers,
-		Tags:        cfg.Tags,
+		Tags:        cfg.allTags(),
 		Registry:    cfg.Registry,
 		Sources:     cfg.Sources,
 		Unlisted:    cfg.Unlisted,

@@ -62,3 +62,14 @@ func (n *Node) UnjoinedGroups() (groups []StoredGroup) {
 	})
 	return groups
 }
+
+// StoreTag is the tag of a node with a durable store. Its groups may outlast its peer entry, so new members keep waiting for it.
+const StoreTag = "mosaik-store"
+
+// allTags returns the tags with which the node starts.
+func (c *Config) allTags() []string {
+	if c.Storage == nil || !c.Storage.Durable() {
+		return c.Tags
+	}
+	return append(slices.Clip(c.Tags), StoreTag)
+}

@@ -88,6 +88,8 @@ func (m *meeting) violation() string {
 		return "the histories neither merge nor report a conflict"
 	case va.Freezes && !vb.Absorbs:
 		return "the winner rejects the loser"
+	case va.Replaced && a.Standing.KeptQuorum:
+		return "a history that never lost its quorum stops serving"
 	case va.Yields && !va.Conflict:
 		return "a history yields without a conflict"
 	case va.Yields && va.Keep == a.ID:

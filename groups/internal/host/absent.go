@@ -2,69 +2,51 @@ package host
 
 import (
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
-// maxAbsent limits each list of absentMembers. Fewer members are enough to block any bootstrap.
+// maxAbsent limits the unreachable members that are counted. Fewer are enough to block any bootstrap.
 const maxAbsent = 256
 
-// absentMembers is what an unjoined member knows about the members that it cannot reach. A member on disk counts until it returns,
-// but a peer entry does not say whether its node has a store. Unless a hello has told, a peer is taken to be like this member.
-type absentMembers struct {
-	onDisk          []id.PeerAddr // remembered beyond the expiry of their entries
-	inMemory        []id.PeerID   // the peers that have announced that they lack a store, oldest first
-	inMemoryHistory bool          // the latest history that a peer has announced has no durable member
-}
-
-// observe records what a hello says about stores. a is nil if the member has joined a history.
-func (a *absentMembers) observe(peer id.PeerID, h *wire.Hello) {
-	if a == nil {
-		return
-	}
-	if !h.HistoryID.IsZero() {
-		a.inMemoryHistory = h.Condition&wire.InMemory != 0
-	}
-	a.inMemory = slices.DeleteFunc(a.inMemory, func(p id.PeerID) bool { return p == peer })
-	if h.Flags&wire.LacksStore != 0 {
-		a.inMemory = append(a.inMemory[max(len(a.inMemory)+1-maxAbsent, 0):], peer)
-	}
-}
-
-// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog.
+// unreachableMembers returns one obstacle for each host of an unreachable member. listed are those in the catalog. A member on disk
+// counts until it returns, also after its entry has expired.
 func (l *loop) unreachableMembers(listed []discovery.PeerInfo) (list []core.Obstacle) {
-	if l.absent == nil {
-		l.absent = new(absentMembers)
-	}
-	node, known := l.svc.node, l.absent
+	n := l.svc.node
 	var counted, onDisk []id.PeerAddr
 	var awaited []id.PeerID
-	count := func(a id.PeerAddr, expiry string) {
+	// count adds a member. expires is zero if it is on disk.
+	count := func(a id.PeerAddr, expires time.Time) {
 		isCounted := slices.ContainsFunc(counted, func(o id.PeerAddr) bool { return o.ID == a.ID || sameHost(o, a) })
-		if isCounted || len(counted) == maxAbsent || node.Host.Connected(a.ID) || l.svc.hasSuccessorAt(a) {
+		if isCounted || len(counted) == maxAbsent || n.Host.Connected(a.ID) || l.svc.hasSuccessorAt(a) {
 			return
 		}
 		counted = append(counted, a)
-		text := "member " + node.Disc.Describe(a.ID) + " cannot be reached"
-		if mayHaveStore := l.cfg.Engine.Durable && !known.inMemoryHistory && !slices.Contains(known.inMemory, a.ID); mayHaveStore {
+		text := "member " + n.Disc.Describe(a.ID) + " cannot be reached"
+		if expires.IsZero() {
 			onDisk, awaited = append(onDisk, a), append(awaited, a.ID)
 		} else {
-			text += expiry
+			text += "; unless it returns, its peer entry expires at " + humanize.Timestamp(expires)
 		}
 		list = append(list, core.Obstacle{Kind: bootstrap.SilentMember, Peer: a.ID, Text: text})
 	}
-	for _, a := range known.onDisk {
-		count(a, "")
+	for _, a := range l.absent {
+		count(a, time.Time{})
 	}
 	for _, p := range listed {
-		count(p.Addr(), "; unless it returns, its peer entry expires at "+humanize.Timestamp(node.Disc.ExpiresAt(p)))
+		if p.HasTag(node.StoreTag) {
+			count(p.Addr(), time.Time{})
+		} else {
+			count(p.Addr(), n.Disc.ExpiresAt(p))
+		}
 	}
-	known.onDisk = onDisk
+	l.absent = onDisk
 	if len(awaited) > 0 { // a removed member must keep looking for the voters
 		l.expectMembers(awaited)
 	}

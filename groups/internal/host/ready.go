@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -56,8 +58,9 @@ func (l *loop) checkRollout(survey core.Survey) {
 func (s *Service) countSiblings() (n int) {
 	catalog, seeds := s.node.Disc.Catalog(), s.seeds()
 	tags := catalog.Local().Tags()
+	hasOwnTags := slices.ContainsFunc(tags, func(tag id.ID) bool { return tag != id.Of(node.StoreTag) })
 	for p := range catalog.Peers() {
-		if seeds.Has(p.ID()) || (len(tags) > 0 && slices.Equal(p.Tags(), tags)) {
+		if seeds.Has(p.ID()) || (hasOwnTags && slices.Equal(p.Tags(), tags)) {
 			n++
 		}
 	}
