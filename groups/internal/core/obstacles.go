@@ -133,7 +133,7 @@ func (j *joiner) recordBlocked() {
 func (j *joiner) tickObstacles() {
 	j.recordBlocked()
 	overdue := j.now >= j.unjoinedSince+j.bootstrapDelay()
-	if j.pendingDiscovery() != "" {
+	if j.pendingDiscovery() != "" && !j.blocked { // each peer that connects later is asked too
 		j.delayedTo = j.now - j.cfg.BootstrapDelay
 		j.r.reads.Postpone(j.delayedTo)
 	}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -52,6 +53,33 @@ func (l *loop) unreachableMembers(listed []discovery.PeerInfo) (list []core.Obst
 	}
 	return list
 }
+
+// rememberHolder records a peer that has the group, if that is only in its store. The usual way to open it there is a restart, during
+// which the peer must keep blocking the bootstrap.
+func (l *loop) rememberHolder(peer id.PeerID) {
+	p, listed := l.svc.node.Disc.Catalog().Get(peer)
+	if onlyStored := listed && p.HasTag(node.StoreTag) && !p.HasGroup(l.cfg.ID); !onlyStored || len(l.holders) >= maxAbsent {
+		return
+	}
+	if l.holders == nil {
+		l.holders = make(map[id.PeerID]bool)
+	}
+	l.holders[peer] = true
+}
+
+// absentHolders returns the obstacles for the remembered holders that the current obstacles omit. One with a bond speaks for itself.
+func (l *loop) absentHolders(current []core.Obstacle) (list []core.Obstacle) {
+	for _, peer := range slices.SortedFunc(maps.Keys(l.holders), id.PeerID.Compare) {
+		if l.bonds[peer] != nil {
+			delete(l.holders, peer)
+		} else if !slices.Contains(current, l.holder(peer)) {
+			text := "peer " + l.Names().Describe(peer) + " has the group in its store, and cannot be reached; start it, and open the group there"
+			list = append(list, core.Obstacle{Kind: bootstrap.AbsentHolder, Text: text})
+		}
+	}
+	return list
+}
+
 
 // hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without its key.
 func (s *Service) hasSuccessorAt(a id.PeerAddr) bool {

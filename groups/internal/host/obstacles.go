@@ -37,6 +37,7 @@ func (l *loop) obstacles() core.Survey {
 	known, explained := l.knownObstacles(local)
 	s := l.rollCall(explained)
 	s.Obstacles = slices.Concat(known, unknown, s.Obstacles)
+	s.Obstacles = append(s.Obstacles, l.absentHolders(s.Obstacles)...)
 	if pending != "" {
 		s.Obstacles = append(s.Obstacles, core.Obstacle{Text: "discovery is waiting for " + pending, Kind: bootstrap.Discovery})
 	}
@@ -168,7 +169,7 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explai
 // holder returns the obstacle for a connected peer that has the group.
 func (l *loop) holder(peer id.PeerID) core.Obstacle {
 	return core.Obstacle{Kind: bootstrap.Holder, Text: "peer " + l.Names().Describe(peer) +
-		" has the group but no bond to this member; if the group is only in its store, open it there"}
+		" has the group, but has not connected to this member for it; if the group is only in its store, open it there"}
 }
 
 // peersWithUnknownGroups returns the peers, including lost peers, that may be in any group.

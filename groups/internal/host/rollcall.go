@@ -137,7 +137,9 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 			silent = true
 		case r.has(l.cfg.ID) && !l.isDenied(peer):
 			s.Obstacles = append(s.Obstacles, l.holder(peer))
+			l.rememberHolder(peer)
 		default:
+			delete(l.holders, peer)
 			return true, false
 		}
 		s.Complete = false

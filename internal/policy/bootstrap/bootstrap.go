@@ -16,6 +16,7 @@ const (
 	SilentSeed     Kind = iota // a seed host has not responded
 	SilentMember               // a member is unreachable
 	Holder                     // a connected peer has the group, open or in its store, or a process on this host may have it
+	AbsentHolder               // a peer that had the group only in its store is no longer connected
 	RejectedPeer               // this node and a peer reject each other, so the configuration has to change
 	RejectedMember             // the same for a member
 	RejectedTicket             // this node needs another ticket, without which no member could join a group that it bootstraps
@@ -35,7 +36,7 @@ func (k Kind) Rejected() bool {
 
 // OfMember reports whether the obstacle concerns a known member, as opposed to a peer that may lead to members.
 func (k Kind) OfMember() bool {
-	return k == SilentMember || k == Holder || k == RejectedMember || k == RejectedTicket
+	return k == SilentMember || k == Holder || k == AbsentHolder || k == RejectedMember || k == RejectedTicket
 }
 
 // Obstacle is a possible reason not to bootstrap a group: either a disconnected peer that may already be a member, or a
@@ -127,6 +128,8 @@ func (e *Evidence) blockedBy(k Kind, n int) bool {
 		return k == Namesake
 	case k == Holder: // it is not absent, but it may only have the backup
 		return !e.Restoring
+	case k == AbsentHolder:
+		return !ordered
 	case k == SilentMember:
 		return !ordered && (needsAll || (e.hasQuorum() && many))
 	case k != SilentSeed:

@@ -35,6 +35,7 @@ func TestJudge(t *testing.T) {
 		"member, restored":            {SilentMember, 1, func(e *Evidence) { single(e); e.Restoring = true }, false, NoWait},
 		"holder":                      {Holder, 1, func(e *Evidence) { e.Connected, e.Created = 5, true }, false, WaitObstacles},
 		"holder, lost":                {Holder, 1, func(e *Evidence) { e.Lost = true }, false, WaitObstacles},
+		"absent holder, lost":         {AbsentHolder, 1, func(e *Evidence) { e.Lost = true }, false, NoWait},
 		"holder, restored":            {Holder, 1, func(e *Evidence) { e.Restoring = true }, false, NoWait},
 		"no list, restored":           {NoList, 1, func(e *Evidence) { single(e); e.Restoring = true }, true, WaitObstacles},
 		"rejected, lost":              {RejectedPeer, 1, func(e *Evidence) { e.Lost = true }, false, WaitObstacles},

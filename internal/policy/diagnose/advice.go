@@ -87,8 +87,8 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, open the group on them, or correct their settings. If they are permanently lost, " +
-			`run "mosaik recover NETWORK GROUP", which starts the group empty. It ends the wait for lost members and, with a number of members, ` +
-			"for silent seeds. Without that number, remove the lost hosts from the lists of peers and restart.",
+			`run "mosaik recover NETWORK GROUP", which starts the group empty. It never ends the wait for a running node that has the group. ` +
+			"Without a number of members, also remove the lost hosts from the lists of peers, and restart.",
 		Connectivity: true,
 	},
 	status.CodeHistoryUnreachable: {
