@@ -80,7 +80,6 @@ func (l *loop) absentHolders(current []core.Obstacle) (list []core.Obstacle) {
 	return list
 }
 
-
 // hasSuccessorAt reports whether this node or a connected peer has taken the place of a peer, as after a restart without its key.
 func (s *Service) hasSuccessorAt(a id.PeerAddr) bool {
 	for p := range s.node.Disc.Catalog().All() {

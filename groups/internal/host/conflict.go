@@ -125,14 +125,15 @@ func describeStake(k core.Stake, now clock.Time) string {
 // mergeAdvice names the command that keeps one history, and what becomes of the other.
 func (g *Group) mergeAdvice(keep, drop core.Stake) string {
 	kept, dropped := HistoryName(keep.HistoryID), HistoryName(drop.HistoryID)
-	text, command := "to keep "+kept, "merge NETWORK "+dropped+" --keep "+kept
+	target := g.cfg.Engine.Target
+	text, command := "to keep "+kept, target.Command("merge NETWORK "+dropped+" --keep "+kept+" --yes")
 	if losesWrites(drop) {
 		text += fmt.Sprintf(" and drop up to %s of %s without a copy", humanize.Count(drop.Writes, "write"), dropped)
-		command += " --drop-writes"
+		command = target.Command("merge NETWORK " + dropped + " --keep " + kept + " --drop-writes --yes")
 	} else if drop.Writes > 0 {
 		text += " and save a copy of " + dropped
 	}
-	text += ", run " + g.cfg.Engine.Target.Command(command+" --yes")
+	text += ", run " + command
 	if !keep.Led {
 		text += " once " + kept + " has a quorum or is recovered"
 	}

@@ -163,7 +163,7 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: `Choose the history to keep, and run the "mosaik merge" command from the note on a host with a member. The note says how many ` +
+		Action: "Choose the history to keep, and run the command in the note on a host with a member. The note says how many " +
 			"writes the merge may drop, and whether it saves a copy of them. If the histories belong to separate installations, give each its own network name instead.",
 	},
 	status.CodeWritesDropped: {

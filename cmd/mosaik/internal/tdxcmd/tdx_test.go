@@ -167,7 +167,7 @@ func TestTDXMeasure(t *testing.T) {
 	for want, args := range map[string][]string{
 		"--firmware is missing":  nil,
 		"does not have acpi=off": append([]string{"--acpi", "off"}, files...),
-		"use \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // checked before any file is read
+		"see \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // checked before any file is read
 		`unknown policy "on"`:    {"--acpi", "on", "--firmware", "none"},
 		"no TDX metadata":        {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
 	} {
