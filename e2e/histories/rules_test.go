@@ -150,7 +150,8 @@ func (o *oracle) obstacle(h *host, g group) string {
 func (o *oracle) checkBootstraps(g group, members []*host, statuses map[*host]groups.Status) {
 	now, obstacles := time.Now(), map[*host]string{}
 	for _, h := range members {
-		if obstacles[h] = o.obstacle(h, g); obstacles[h] == "" {
+		obstacles[h] = o.obstacle(h, g)
+		if obstacles[h] == "" {
 			o.views[h.process].permitted[g] = now
 		}
 	}

@@ -23,7 +23,8 @@ func (l *lab) wantCommands(text string, want ...string) {
 	for _, match := range printedMerge.FindAllStringSubmatch(text, -1) {
 		got = append(got, match[1]+" "+match[2])
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		l.Errorf("got the commands %q, want %q: %s", got, want, text)
 	}
 }
