@@ -1418,6 +1418,7 @@ function limitsOf(urls) {
 // javascript/admission.mjs
 var maxCallsPerCollection = 200;
 var maxCalls = 256;
+var maxRoomWaiters = 32;
 var maxStaleReads = 200;
 var maxRenewals = 100;
 var maxReleases = 64;
@@ -1492,7 +1493,8 @@ var Admission = class {
   yieldPermits(isFull2) {
     const [first, shared] = [this.#permits[0], this.#permits[this.#permits.length - 1]];
     const name = `${shared.name} that wait for ${isFull2 ? "room" : "a quorum"} in ${this.#target}`;
-    const retry = first.name === name ? first : new Permit(this.limits, name, maxCallsPerCollection);
+    const size = isFull2 ? maxRoomWaiters : maxCallsPerCollection;
+    const retry = first.name === name ? first : new Permit(this.limits, name, size);
     for (const permit of this.#permits) if (permit !== retry) permit.release();
     [this.#permits, this.hasYielded] = [[retry, shared], true];
   }

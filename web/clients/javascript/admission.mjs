@@ -5,6 +5,7 @@ import { notSent, Permit } from "./limits.mjs";
 
 const maxCallsPerCollection = 200; // less than maxCalls, so that a slow collection does not block the others
 const maxCalls = 256;
+const maxRoomWaiters = 32; // for each collection; the retries of more would keep the program too busy to empty its queue
 const maxStaleReads = 200;
 const maxRenewals = 100;
 const maxReleases = 64; // separate, so that a burst of them costs no holder its lease
@@ -97,7 +98,8 @@ export class Admission {
   yieldPermits(isFull) {
     const [first, shared] = [this.#permits[0], this.#permits[this.#permits.length - 1]];
     const name = `${shared.name} that wait for ${isFull ? "room" : "a quorum"} in ${this.#target}`;
-    const retry = first.name === name ? first : new Permit(this.limits, name, maxCallsPerCollection);
+    const size = isFull ? maxRoomWaiters : maxCallsPerCollection;
+    const retry = first.name === name ? first : new Permit(this.limits, name, size);
     for (const permit of this.#permits) if (permit !== retry) permit.release();
     [this.#permits, this.hasYielded] = [[retry, shared], true];
   }

@@ -10,6 +10,7 @@ from ._runtime import Flag, Runtime
 
 MAX_CALLS = 256  # ordinary calls in flight
 _MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a slow collection does not block the others
+_MAX_ROOM_WAITERS = 32  # for each collection; the retries of more would keep the program too busy to empty its queue
 _MAX_STALE_READS = 200
 _MAX_RENEWALS = 100
 _MAX_RELEASES = 64  # separate, so that a burst of them costs no holder its lease
@@ -95,7 +96,7 @@ class Admission:
         """
         first, shared = self._permits[0], self._permits[-1]
         name = f"{shared.name} that wait for {'room' if is_full else 'a quorum'} in {self._target}"
-        retry = first if first.name == name else Permit(name, _MAX_COLLECTION_CALLS)
+        retry = first if first.name == name else Permit(name, _MAX_ROOM_WAITERS if is_full else _MAX_COLLECTION_CALLS)
         for permit in self._permits:
             if permit is not retry:
                 self.limits.release(permit)
