@@ -287,7 +287,7 @@ func (conv *conversion) convertMap(s *shape, depth int) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	var m mapScratch
+	m := mapScratch{entries: make([]mapEntry, 0, n)}
 	var last []byte
 	for i := range n {
 		start := conv.pos
@@ -299,7 +299,7 @@ func (conv *conversion) convertMap(s *shape, depth int) error {
 			return err
 		}
 		key := conv.buf[start:conv.pos]
-		if i > 0 && bytes.Compare(last, key) >= 0 {
+		if i > 0 && !conv.anyOrder && bytes.Compare(last, key) >= 0 {
 			return errKeyOrder
 		}
 		last, e.value = key, len(conv.out)

@@ -46,12 +46,16 @@ type reader struct {
 	reserved int
 	// anyOrder is true if map entries may be in any order.
 	anyOrder bool
-	// allowInvalidUTF8 is true if appendOrdered accepts strings that are not valid UTF-8.
+	// allowInvalidUTF8 is true if strings may have any bytes.
 	allowInvalidUTF8 bool
 	// allowNil is true if skip accepts a nil pointer where the reader's type has no pointer.
 	allowNil bool
 	// alias is true if a decoded []byte may point into buf.
 	alias bool
+	// linked is true if the input has the linked encoding of states.
+	linked bool
+	// restorer is nil unless the input is a saved state.
+	restorer *restorer
 }
 
 // decode decodes src into the value at p.
@@ -170,7 +174,7 @@ func (r *reader) readSteps(steps []step, base unsafe.Pointer, depth int) error {
 				return err
 			}
 			v := string(raw)
-			if !validString(v) {
+			if !validString(v) && !r.allowInvalidUTF8 {
 				return errUTF8
 			}
 			*(*string)(p) = v
@@ -212,6 +216,9 @@ func (s *step) nameField(err error) error {
 }
 
 func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {
+	if r.restorer != nil && r.restorer.reads(s.kind) {
+		return r.restorer.read(r, s.shape, p, depth)
+	}
 	switch s.kind {
 	case kF32Key, kF64Key:
 		return r.readFloatKey(s.kind, p)
@@ -396,18 +403,8 @@ func checkFloatKey(f float64) error {
 }
 
 func (r *reader) readTime() (time.Time, error) {
-	seconds, err := r.uvarint(math.MaxUint64)
-	if err != nil {
-		return time.Time{}, err
-	}
-	nanos, err := r.uvarint(math.MaxUint32)
-	if err != nil {
-		return time.Time{}, err
-	}
-	if nanos >= 1e9 {
-		return time.Time{}, errNanos
-	}
-	return time.Unix(unzigzag(seconds), int64(nanos)).UTC(), nil
+	t, _, err := r.readZonedTime()
+	return t, err
 }
 
 // uvarint reads a varint that must be minimally encoded and must not exceed max.
@@ -454,7 +451,7 @@ func (r *reader) readBlob(s *shape) ([]byte, error) {
 		return raw, nil
 	}
 	raw, err := r.readPrefixed()
-	if err == nil && s.kind == kString && !utf8.Valid(raw) {
+	if err == nil && s.kind == kString && !r.allowInvalidUTF8 && !utf8.Valid(raw) {
 		err = errUTF8
 	}
 	return raw, err

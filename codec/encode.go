@@ -167,9 +167,7 @@ func appendFloat(dst []byte, f float64, size int) []byte {
 }
 
 // appendTime encodes the seconds and nanoseconds of t since the Unix epoch.
-func appendTime(dst []byte, t time.Time) []byte {
-	return appendUvarint(appendUvarint(dst, zigzag(t.Unix())), uint64(t.Nanosecond()))
-}
+func appendTime(dst []byte, t time.Time) []byte { return appendZonedTime(dst, t, 0) }
 
 // appendPrefixed encodes a kBinary or a kProto with a length prefix.
 func appendPrefixed(dst []byte, s *shape, p unsafe.Pointer) (out []byte, err error) {

@@ -92,7 +92,7 @@ func (m *mapScratch) sort(dst []byte) ([]byte, error) {
 		return dst, nil
 	}
 	slices.SortFunc(m.entries, func(a, b mapEntry) int { return compareKeys(dst, a, b) })
-	m.sorted = m.sorted[:0]
+	m.sorted = slices.Grow(m.sorted[:0], len(dst)-start)
 	for i, e := range m.entries {
 		if i > 0 && compareKeys(dst, m.entries[i-1], e) == 0 {
 			return dst, errDuplicateKey // Binary methods gave two keys the same encoding.

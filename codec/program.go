@@ -41,7 +41,7 @@ func compile(t reflect.Type, cfg config) (*program, error) {
 			return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 		}
 	}
-	if err := link(b.done); err != nil {
+	if err := buildBoundedSteps(b.done); err != nil {
 		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 	}
 	p := &program{typ: t, root: root, steps: root.steps, cfg: cfg}
@@ -65,8 +65,8 @@ func buildSteps[K comparable](all map[K]*shape) {
 	}
 }
 
-// link is like buildSteps, but fails if a shape exceeds maxInflation.
-func link[K comparable](all map[K]*shape) error {
+// buildBoundedSteps is like buildSteps, but fails if a shape exceeds maxInflation.
+func buildBoundedSteps[K comparable](all map[K]*shape) error {
 	buildSteps(all)
 	for _, s := range all {
 		if part := s.inflatedChild(); part != nil {

@@ -103,7 +103,7 @@ func (prog *program) resolve(description string) (*program, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := link(x.done); err != nil {
+	if err := buildBoundedSteps(x.done); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	p := &program{typ: prog.typ, steps: root.flatten(0, "", nil), cfg: prog.cfg}

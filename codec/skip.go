@@ -44,8 +44,8 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		}
 		return len(raw) == 0 || s.isBinaryZero(raw), err
 	case kTime:
-		t, err := r.readTime()
-		return t.IsZero(), err
+		t, zone, err := r.readZonedTime()
+		return t.IsZero() && zone == 0, err
 	case kBigInt:
 		var x big.Int
 		err := r.readBigInt(&x)
@@ -87,12 +87,12 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		_, err := r.skip(s.elem, depth)
 		return false, err
 	case kOption, kOrZero:
-		present, err := r.readFlag(errOption)
-		if err == nil && !present && s.kind == kOrZero && !r.allowNil {
+		l, err := r.readLink()
+		if err == nil && l == linkNil && s.kind == kOrZero && !r.allowNil {
 			err = errNilPointer
 		}
-		if err != nil || !present {
-			return true, err
+		if err != nil || l != linkInline {
+			return l == linkNil, err
 		}
 		_, err = r.skip(s.elem, depth)
 		return false, err
@@ -106,11 +106,11 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 	case kMap:
 		return r.skipMap(s, depth)
 	case kUnion:
-		c, err := r.readMember(s)
-		if err == nil {
+		c, l, err := r.readLinkedMember(s)
+		if err == nil && l == linkInline {
 			_, err = r.skip(c.payload, depth)
 		}
-		return false, err
+		return l == linkNilInterface, err
 	default:
 		return false, fmt.Errorf("kind %d cannot be skipped", s.kind)
 	}

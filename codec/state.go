@@ -2,29 +2,39 @@ package codec
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"unsafe"
+
+	"github.com/mosaik-go/mosaik/internal/base/stateform"
 )
 
-// stateMagic starts a saved state. The length of a description follows as a varint, then the description, and then a value of that
-// type in the postcard format. The type has only what the value uses; see usage.
-const stateMagic = "mosaik state 1\n"
-
-// State saves and restores a variable, such as the state of a state machine. Equal values are saved as equal bytes, also by versions
-// of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other than the
-// elements of byte slices and byte arrays.
+// State saves and restores a variable, such as the state of a state machine. It accepts values that the codec from [For] rejects
+// or changes:
+//
+//   - Strings may have any bytes, and interfaces may be nil.
+//   - Pointers that were equal are equal again, also in cycles, and a chain of pointers may have any length. Maps, slices and
+//     interfaces may be nested 65,536 levels deep without a pointer.
+//   - A time keeps its zone, or its offset if the host that restores it cannot load the zone.
+//
+// A restore makes separate copies of a map or a slice that occurs twice, and for a pointer to a field or an element of another
+// value. If such a pointer leads to a cycle, the state cannot be saved.
+//
+// Equal values with the same sharing and zones are saved as equal bytes. If a value needs none of the above, that also holds for
+// versions of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other
+// than the elements of byte slices and byte arrays.
 //
 // Freeze and Restore access the variable, so they must not run while it is modified.
 type State struct {
 	prog     *program
 	variable unsafe.Pointer
-	// sizeHint is the size of the latest encoding, which spares the next one from growing its buffer.
-	sizeHint int
+	// hasPointers and hasTimes describe the type.
+	hasPointers, hasTimes bool
+	lastSize              frozenSize
 }
 
 // StateOf returns the State for the variable that pointer points to. It accepts the same types and options as [For].
@@ -44,52 +54,65 @@ func stateOf(t reflect.Type, variable unsafe.Pointer, opts []Option) (*State, er
 	if err != nil {
 		return nil, err
 	}
-	return &State{prog: prog, variable: variable}, nil
-}
-
-// Freeze encodes the current value of the variable. The result does not refer to the variable, and its WriteTo may be called
-// concurrently and any number of times. The first call does the rest of the work, so that Freeze itself is as fast as Append.
-func (s *State) Freeze() (io.WriterTo, error) {
-	prog := s.prog
-	encoded, err := prog.append(make([]byte, 0, s.sizeHint+s.sizeHint/16), s.variable) // leaves room for the state to grow
-	if err != nil {
-		return nil, err
+	s := &State{prog: prog, variable: variable}
+	for _, part := range reachable(prog.root, nil, map[*shape]bool{}) {
+		hasPointerMember := slices.ContainsFunc(part.cases, func(c branch) bool { return c.typ.Kind() == reflect.Pointer })
+		s.hasPointers = s.hasPointers || part.kind == kOption || hasPointerMember
+		s.hasTimes = s.hasTimes || part.kind == kTime
 	}
-	s.sizeHint = len(encoded)
-	return frozenState(sync.OnceValues(func() ([]byte, error) { return saveState(prog.root, encoded) })), nil
+	return s, nil
 }
 
-// frozenState returns a saved state.
-type frozenState func() ([]byte, error)
+// Freeze copies the current value of the variable. The result does not refer to the variable, and its WriteTo may be called
+// concurrently and any number of times. The first call does the rest of the work, so that Freeze takes about as long as a deep copy.
+//
+// If the value cannot be saved, Freeze or WriteTo returns an [ErrValue] with the path of the cause, before anything is written.
+// That includes a part whose binary methods or registered codec cannot decode their own output, unless it is the zero value.
+func (s *State) Freeze() (io.WriterTo, error) {
+	describeError := func(err error) error { return fmt.Errorf("%w: %v: %w", ErrValue, s.prog.typ, err) }
+	f, err := freeze(s.prog.root, s.variable, s.hasPointers, s.lastSize)
+	if err != nil {
+		return nil, describeError(err)
+	}
+	s.lastSize = f.size()
+	once := func(save func() ([]byte, error)) func() ([]byte, error) {
+		return sync.OnceValues(func() ([]byte, error) {
+			saved, err := save()
+			if err != nil {
+				return nil, describeError(err)
+			}
+			return saved, nil
+		})
+	}
+	return &frozenState{
+		mayDiffer: s.hasPointers || s.hasTimes,
+		forms: [stateform.Forms]func() ([]byte, error){
+			stateform.Exact:    once(f.saveExact),
+			stateform.Portable: once(f.savePortable),
+			stateform.Digest:   once(func() ([]byte, error) { return f.digest(), nil }),
+		},
+	}, nil
+}
+
+// frozenState is the result of Freeze.
+type frozenState struct {
+	forms [stateform.Forms]func() ([]byte, error)
+	// mayDiffer is set if the type lets correct members differ in sharing or zones.
+	mayDiffer bool
+}
 
 // WriteTo implements [io.WriterTo].
-func (f frozenState) WriteTo(w io.Writer) (int64, error) {
-	saved, err := f()
+func (f *frozenState) WriteTo(w io.Writer) (int64, error) {
+	request, ok := w.(*stateform.Writer)
+	if !ok {
+		request = new(stateform.Writer)
+	}
+	saved, err := f.forms[request.Form]()
 	if err != nil {
 		return 0, err
 	}
+	request.MayDiffer = f.mayDiffer || bytes.HasPrefix(saved, []byte(linkedFormat)) // that format depends on the version of the type
 	return bytes.NewReader(saved).WriteTo(w)
-}
-
-// saveState converts an encoded value of the shape root to a saved state.
-func saveState(root *shape, encoded []byte) ([]byte, error) {
-	reduced, err := usedShapeOf(root, encoded)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %v: %w", ErrValue, root.typ, err)
-	}
-	description := describe(reduced)
-	used, err := parse(description)
-	if err != nil {
-		return nil, fmt.Errorf("%w %v: %w", ErrType, root.typ, err)
-	}
-	x := &resolver{done: map[match]*shape{}, dropsOnlyZeros: true}
-	converted, err := x.build(match{root, used, false}, "")
-	if err != nil {
-		return nil, err
-	}
-	out := make([]byte, 0, len(stateMagic)+binary.MaxVarintLen32+len(description)+len(encoded))
-	out = append(appendUvarint(append(out, stateMagic...), uint64(len(description))), description...)
-	return x.fieldConverter(root.typ.String(), converted).Append(out, encoded)
 }
 
 // Restore replaces the value of the variable with a saved state, which another version of the type may have written. The rules are
@@ -103,8 +126,9 @@ func (s *State) Restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
-	rest, isState := bytes.CutPrefix(saved, []byte(stateMagic))
-	r := reader{buf: rest}
+	isLinked := bytes.HasPrefix(saved, []byte(linkedFormat))
+	isState := isLinked || bytes.HasPrefix(saved, []byte(treeFormat))
+	r := reader{buf: saved[min(len(saved), len(treeFormat)):]}
 	description, err := r.readPrefixed()
 	if !isState || err != nil {
 		return fmt.Errorf("%w: the snapshot starts with %.16q, so it has another format; write a Restore that reads both", ErrMalformed, saved)
@@ -129,9 +153,13 @@ func (s *State) Restore(from io.Reader) error {
 	for _, step := range s.prog.steps {
 		reflect.NewAt(step.shape.typ, unsafe.Add(s.variable, step.offset)).Elem().SetZero()
 	}
-	if err := r.finish(r.readSteps(root.flatten(0, "", nil), s.variable, MaxDepth)); err != nil {
+	read := readTree
+	if isLinked {
+		read = readLinked
+	}
+	if err := read(&r, root, s.variable); err != nil {
 		return r.wrapError(own.typ, err)
 	}
-	newInitializer(own.root).initialize(own.root, s.variable)
+	initialize(own.root, s.variable, isLinked)
 	return nil
 }

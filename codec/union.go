@@ -191,18 +191,9 @@ func (r *reader) readUnion(s *shape, p unsafe.Pointer, depth int) error {
 
 // readMember reads a union tag and returns the corresponding member.
 func (r *reader) readMember(s *shape) (*branch, error) {
-	tag, err := r.uvarint(1<<32 - 1)
-	if err != nil {
-		return nil, err
+	c, l, err := r.readLinkedMember(s)
+	if err == nil && l != linkInline {
+		return nil, errNilInterface
 	}
-	c := s.caseOf(uint32(tag))
-	switch {
-	case c == nil:
-		return nil, errUnknownTag
-	case c.payload == nil:
-		return nil, errUnknownMember
-	case r.remaining()-r.reserved < c.payload.min:
-		return nil, errTruncated
-	}
-	return c, nil
+	return c, err
 }

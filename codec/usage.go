@@ -10,7 +10,7 @@ import (
 // one usage.
 type usage struct {
 	of *shape
-	// recursive has an entry for each recursive shape of the whole type. The entry is nil until its usage is needed.
+	// recursive has an entry for each shape of the whole type that has one usage. The entry is nil until that usage is needed.
 	recursive map[*shape]*usage
 	// parts holds the fields of a struct, the members of a union, or the element and then the key of another composite.
 	parts []usedPart
@@ -42,10 +42,10 @@ func usedShapeOf(root *shape, encoded []byte) (*shape, error) {
 	}
 	for {
 		u := usageOf(root, recursive)
-		if _, err := u.record(&reader{buf: encoded}); err != nil {
+		if _, err := u.record(linkedReader(encoded)); err != nil {
 			return nil, err
 		}
-		used, settled := u.usedShape(), true
+		used, settled := u.usedShape(normalizeLayout), true
 		for s, shared := range recursive {
 			recursive[s] = nil
 			// Another version of the type may lack the unused field that closes the cycle, and must save the same bytes.
@@ -95,7 +95,8 @@ func (u *usage) part(i int) *usage {
 	return p.usage
 }
 
-// record reads a value that this process has encoded, and reports whether it is zero.
+// record reads a value that this process has encoded, and reports whether it is zero. It does not follow links to objects. It
+// returns an error for an opaque part that could not be restored.
 func (u *usage) record(r *reader) (zero bool, err error) {
 	switch s := u.of; {
 	case s.isInteger():
@@ -105,19 +106,20 @@ func (u *usage) record(r *reader) (zero bool, err error) {
 	case s.kind == kString || s.kind == kBytes:
 		raw, err := r.readPrefixed()
 		return len(raw) == 0, err
-	case s.kind == kBinary: // an empty encoding need not be that of the zero value
+	case s.kind == kBinary || s.kind == kProto:
 		raw, err := r.readPrefixed()
-		return s.isBinaryZero(raw), err
+		zero = s.isBinaryZero(raw) || s.kind == kProto && len(raw) == 0 // an empty encoding need not be that of the zero value
+		return zero, cmp.Or(err, s.checkRestores(raw))
 	case s.kind == kStruct:
 		return u.recordParts(r, 1, 0, len(s.fields))
 	case s.kind == kArray:
 		return u.recordParts(r, s.len, elemPart, 1)
 	case s.kind == kOption:
-		present, err := r.readFlag(errOption)
-		if present {
-			_, err = u.recordParts(r, 1, elemPart, 1)
+		l, err := r.readLink()
+		if l == linkInline {
+			_, err = u.part(elemPart).record(r)
 		}
-		return !present, err
+		return l == linkNil, err
 	case s.kind == kSlice:
 		n, err := r.readCount(s.elem.min)
 		_, elemErr := u.recordParts(r, n, elemPart, 1)
@@ -125,16 +127,20 @@ func (u *usage) record(r *reader) (zero bool, err error) {
 	case s.kind == kMap:
 		n, err := r.readMapLen(s)
 		for i := 0; i < n && err == nil; i++ {
-			if _, err = u.part(keyPart).record(r); err == nil {
-				_, err = u.part(elemPart).record(r)
+			if _, err := u.part(keyPart).record(r); err != nil {
+				return false, inPart("[key]", err)
 			}
+			_, err = u.recordParts(r, 1, elemPart, 1)
 		}
 		return n == 0, err
 	case s.kind == kUnion:
-		c, err := r.readMember(s)
-		if err == nil {
-			i := slices.IndexFunc(s.cases, func(other branch) bool { return other.tag == c.tag })
-			u.parts[i].isSet = true
+		c, l, err := r.readLinkedMember(s)
+		if c == nil {
+			return true, err
+		}
+		i := slices.IndexFunc(s.cases, func(other branch) bool { return other.tag == c.tag })
+		u.parts[i].isSet = true
+		if l == linkInline {
 			_, err = u.part(i).record(r)
 		}
 		return false, err
@@ -150,7 +156,7 @@ func (u *usage) recordParts(r *reader, n, first, count int) (zero bool, err erro
 		for i := first; i < first+count; i++ {
 			z, err := u.part(i).record(r)
 			if err != nil {
-				return false, err
+				return false, inPart(u.partName(i), err)
 			}
 			if !z {
 				zero, u.parts[i].isSet = false, true
@@ -160,8 +166,24 @@ func (u *usage) recordParts(r *reader, n, first, count int) (zero bool, err erro
 	return zero, nil
 }
 
-// usedShape returns the type that has only what the recorded values use. Its fields are sorted by name, and its integers have 64 bits.
-func (u *usage) usedShape() *shape {
+// partName returns the name of a field or of the element in a path.
+func (u *usage) partName(i int) string {
+	if u.of.kind == kStruct {
+		return u.of.fields[i].name
+	}
+	return "[]"
+}
+
+// layout says whether a used shape keeps the order of the fields and the widths of the integers.
+type layout bool
+
+const (
+	keepLayout      layout = true
+	normalizeLayout layout = false // fields are sorted by name, and integers have 64 bits
+)
+
+// usedShape returns the type that has only what the recorded values use.
+func (u *usage) usedShape(l layout) *shape {
 	own := u.of
 	if u.used != nil {
 		return u.used
@@ -169,6 +191,7 @@ func (u *usage) usedShape() *shape {
 	s := &shape{kind: own.kind, len: own.len, name: own.name}
 	u.used = s
 	switch {
+	case own.isInteger() && l == keepLayout:
 	case own.isInteger() && u.negative:
 		s.kind = kI64
 	case own.isInteger():
@@ -176,19 +199,21 @@ func (u *usage) usedShape() *shape {
 	case own.kind == kBytes || own.kind == kRaw:
 		s.elem = own.elem
 	case own.kind == kMap:
-		s.key, s.elem = u.part(keyPart).usedShape(), u.part(elemPart).usedShape()
+		s.key, s.elem = u.part(keyPart).usedShape(l), u.part(elemPart).usedShape(l)
 	case own.elem != nil:
-		s.elem = u.part(elemPart).usedShape()
+		s.elem = u.part(elemPart).usedShape(l)
 	}
 	for i, f := range own.fields {
 		if u.parts[i].isSet {
-			s.fields = append(s.fields, field{name: f.name, shape: u.part(i).usedShape()})
+			s.fields = append(s.fields, field{name: f.name, shape: u.part(i).usedShape(l)})
 		}
 	}
-	slices.SortFunc(s.fields, func(a, b field) int { return cmp.Compare(a.name, b.name) })
+	if l == normalizeLayout {
+		slices.SortFunc(s.fields, func(a, b field) int { return cmp.Compare(a.name, b.name) })
+	}
 	for i, c := range own.cases {
 		if u.parts[i].isSet {
-			s.cases = append(s.cases, branch{c.member, u.part(i).usedShape()})
+			s.cases = append(s.cases, branch{c.member, u.part(i).usedShape(l)})
 		}
 	}
 	return s

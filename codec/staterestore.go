@@ -1,0 +1,193 @@
+package codec
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"time"
+	"unsafe"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// maxReadDepth is maxStateDepth for reading. It leaves room for the pointers at the deepest level, and for those that a later version of
+// the type adds.
+const maxReadDepth = 2 * maxStateDepth
+
+// unmarshalSavedProto has no limit of its own for the nesting, because the program has built the message.
+var unmarshalSavedProto = proto.UnmarshalOptions{RecursionLimit: maxStateDepth}
+
+var errLink = errors.New("reference to an object or a zone that does not exist")
+
+// restorer reads the parts of a saved state that differ from those of a message.
+type restorer struct {
+	// The fields are empty for a state in treeFormat.
+	zones   []*time.Location
+	objects [][]byte
+	made    map[madeKey]unsafe.Pointer
+	pending []pendingObject // allocated, but not read yet
+}
+
+// madeKey identifies a restored object. Another version of the type may read one object as several Go types.
+type madeKey struct {
+	object int
+	typ    reflect.Type
+}
+
+type pendingObject struct {
+	object int
+	place
+}
+
+// readTree reads the rest of a state in treeFormat into the value at p.
+func readTree(r *reader, root *shape, p unsafe.Pointer) error {
+	r.restorer = new(restorer)
+	return r.finish(r.readSteps(root.steps, p, maxReadDepth))
+}
+
+// readLinked reads the rest of a state in linkedFormat into the value at p.
+func readLinked(r *reader, root *shape, p unsafe.Pointer) error {
+	x := &restorer{zones: []*time.Location{time.UTC}, pending: []pendingObject{{0, place{root, p}}}}
+	count, err := r.uvarint(math.MaxInt32)
+	for ; count > 0 && err == nil; count-- {
+		var z zone
+		z, err = r.readZone()
+		x.zones = append(x.zones, z.location())
+	}
+	for err == nil && r.remaining() > 0 {
+		var object []byte
+		object, err = r.readPrefixed()
+		x.objects = append(x.objects, object)
+	}
+	x.made = make(map[madeKey]unsafe.Pointer, len(x.objects))
+	x.made[madeKey{0, root.typ}] = p
+	for err == nil && len(x.pending) > 0 {
+		next := x.pending[len(x.pending)-1]
+		x.pending = x.pending[:len(x.pending)-1]
+		err = x.readObject(next.object, next.place, maxReadDepth)
+	}
+	return err
+}
+
+// readObject reads an object into a value.
+func (x *restorer) readObject(object int, to place, depth int) error {
+	if object < 0 || object >= len(x.objects) {
+		return errLink
+	}
+	r := linkedReader(x.objects[object])
+	r.restorer = x
+	return r.finish(r.readSteps(to.shape.steps, to.at, depth))
+}
+
+// pointerTo returns the address of an object, which it reads later if the object is new.
+func (x *restorer) pointerTo(object int, s *shape) unsafe.Pointer {
+	p := x.made[madeKey{object, s.typ}]
+	if p == nil {
+		p = reflect.New(s.typ).UnsafePointer()
+		x.made[madeKey{object, s.typ}] = p
+		x.pending = append(x.pending, pendingObject{object, place{s, p}})
+	}
+	return p
+}
+
+// reads reports whether x reads a kind instead of the reader.
+func (x *restorer) reads(k kind) bool {
+	isLinked := k == kTime || k == kOption || k == kOrZero || k == kUnion
+	return k == kBinary || k == kProto || isLinked && x.objects != nil
+}
+
+// read decodes into the zero value at p.
+func (x *restorer) read(r *reader, s *shape, p unsafe.Pointer, depth int) error {
+	switch {
+	case s.kind == kBinary || s.kind == kProto:
+		raw, err := r.readPrefixed()
+		if err != nil {
+			return err
+		}
+		return s.restoreOpaque(raw, reflect.NewAt(s.typ, p).Interface())
+	case s.kind == kTime:
+		t, zone, err := r.readZonedTime()
+		if zone >= len(x.zones) {
+			return errLink
+		}
+		*(*time.Time)(p) = t.In(x.zones[zone])
+		return err
+	case depth == 0:
+		return errDepth
+	case s.kind == kUnion:
+		return x.readUnion(r, s, p, depth-1)
+	}
+	l, err := r.readLink()
+	switch {
+	case err != nil || l == linkNil:
+		return err
+	case s.kind == kOrZero:
+		return x.readValue(r, l, place{s.elem, p}, depth-1)
+	}
+	*(*unsafe.Pointer)(p), err = x.readPointer(r, l, s.elem, depth-1)
+	return err
+}
+
+// readValue reads the value of a link into a variable that is not a pointer.
+func (x *restorer) readValue(r *reader, l link, to place, depth int) error {
+	if l == linkInline {
+		return r.readSteps(to.shape.steps, to.at, depth)
+	}
+	object, _ := l.object()
+	return x.readObject(object, to, depth)
+}
+
+// readPointer returns the pointer for a link to a value of shape s.
+func (x *restorer) readPointer(r *reader, l link, s *shape, depth int) (unsafe.Pointer, error) {
+	if object, ok := l.object(); ok {
+		return x.pointerTo(object, s), nil
+	}
+	if l == linkNil {
+		return nil, nil
+	}
+	p := reflect.New(s.typ).UnsafePointer()
+	return p, x.readValue(r, l, place{s, p}, depth)
+}
+
+func (x *restorer) readUnion(r *reader, s *shape, p unsafe.Pointer, depth int) error {
+	c, l, err := r.readLinkedMember(s)
+	if c == nil {
+		return err
+	}
+	if c.typ.Kind() == reflect.Pointer {
+		payload, err := x.readPointer(r, l, c.payload, depth)
+		c.store(p, payload)
+		return err
+	}
+	payload := c.borrow(nil)
+	defer c.release(payload)
+	if l != linkNil {
+		err = x.readValue(r, l, place{c.payload, payload}, depth)
+	}
+	c.store(p, payload)
+	return err
+}
+
+// restoreOpaque decodes a kBinary or a kProto of a saved state into the zero value that v points to.
+func (s *shape) restoreOpaque(raw []byte, v any) error {
+	switch {
+	case s.kind == kProto:
+		return unmarshalSavedProto.Unmarshal(raw, v.(proto.Message))
+	case len(s.opaque.zeros()) == 1 && s.isBinaryZero(raw):
+		return nil // The type cannot decode its zero value, as is the case for uuid.NullUUID.
+	}
+	return s.opaque.decode(raw, v)
+}
+
+// checkRestores returns an error unless restoreOpaque accepts raw.
+func (s *shape) checkRestores(raw []byte) error {
+	// The copy protects the state from a decoder that works in place.
+	_, err := guarded(func() ([]byte, error) { return nil, s.restoreOpaque(bytes.Clone(raw), reflect.New(s.typ).Interface()) })
+	if err != nil {
+		// The cause is not wrapped, because it may come from a codec of this package, and would then look like a limit of the format.
+		return fmt.Errorf("%v cannot decode its own output: %v", s.typ, err)
+	}
+	return nil
+}
