@@ -69,6 +69,7 @@ func writeLocalBackup(ctx context.Context, g *host.Group, a untypedAdapter, netw
 
 // writeBackup writes view to w in the backup format and releases the view.
 func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, view View, index Index, name id.ID, w io.Writer) error {
+	view = g.InSavedForm(view)
 	defer g.ReleaseView(view)
 	return writeState(ctx, backupHeader(g, network, own, index, name), view, transfer.PartsOf(view), w)
 }

@@ -24,6 +24,8 @@ import (
 // serve it, and emits [StateDiverged]. In that case, either the state machine is not deterministic and its results are
 // wrong too, or it encodes equal states differently. The leader may then be the only source for snapshots.
 //
+// The snapshots of [SnapshotsOf] may differ in time zones and in the sharing of pointers, which is no fault.
+//
 // The members also hash their states shortly after changes, to find such a fault early; see [Group.Verify]. Package
 // machinetest finds most faults in a unit test.
 type Snapshotter interface {

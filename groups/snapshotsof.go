@@ -27,13 +27,12 @@ type Snapshots struct {
 //		return b
 //	}
 //
-// The state can have any type that [codec.For] accepts with opts; otherwise [Join] fails. The type may change as a command type may,
-// and equal states give equal bytes, also in a program that has a further field which is still zero. Restore fails rather than drop a
-// field that has data.
+// The state can have any type that [codec.For] accepts with opts; otherwise [Join] fails. The type may change as a command type may.
+// Restore fails rather than drop a field that has data, and makes the maps of the state, even if they were nil. Shared pointers,
+// cycles and time zones survive a restore; [codec.State] has the rules. While a member may run v0.15, snapshots keep the format of that
+// release, which has none of the three.
 //
-// Restore makes the maps of the state, even if they were nil, and turns two pointers to one value into two values. Snapshot fails for a
-// state that is nested deeper than [codec.MaxDepth], such as a long linked list. Commands and queries wait while the state is encoded,
-// and an open snapshot takes up to twice its size in memory.
+// Commands and queries wait while the state is copied, and an open snapshot takes up to twice its size in memory.
 func SnapshotsOf[S any](state *S, opts ...codec.Option) Snapshots {
 	s, err := codec.StateOf(state, opts...)
 	return Snapshots{s, err}

@@ -80,9 +80,12 @@ func buildServer(dir string, r release) error { return buildProgram(dir, string(
 func buildRelease(r release) error {
 	source := filepath.Join(binDir, "source-"+string(r))
 	server, archive := filepath.Join(source, "server"), source+".tar"
+	err := cmp.Or(os.RemoveAll(source), os.CopyFS(server, os.DirFS(filepath.Join("testdata", "server"))))
+	if err == nil && r == refusedRelease { // it lacks SnapshotsOf
+		err = os.Remove(filepath.Join(server, "book.go"))
+	}
 	return cmp.Or(
-		os.RemoveAll(source),
-		os.CopyFS(server, os.DirFS(filepath.Join("testdata", "server"))),
+		err,
 		runIn(build.Root(), "git", "archive", "-o", archive, string(r)),
 		runIn(source, "tar", "-xf", archive),
 		buildServer(server, r),

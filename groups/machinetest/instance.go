@@ -8,10 +8,12 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/internal/optional"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/base/stateform"
 )
 
 // instance calls one state machine and compares its outputs. Its methods panic if they fail, which try recovers
@@ -151,7 +153,7 @@ func (in *instance) observe() {
 	}
 	if in.snapshots && in.index >= in.snapshotsFrom {
 		view := in.view()
-		in.compare(snapshotOutput, 0, func() string { return in.write(view) })
+		in.compare(snapshotOutput, 0, func() string { return in.comparable(view) })
 	}
 	if contents := in.partContents(); contents != nil {
 		in.compare(partsOutput, 0, func() string {
@@ -194,6 +196,22 @@ func (in *instance) view() groups.View {
 	}
 	in.views = append(in.views, view)
 	return view
+}
+
+// comparable returns what the members compare of a view. For groups.SnapshotsOf, that omits time zones and the sharing of pointers,
+// in which correct instances can differ. A report can quote the portable form, but not all states have it.
+func (in *instance) comparable(view groups.View) string {
+	in.call = "View.WriteTo"
+	var data strings.Builder
+	request := &stateform.Writer{Writer: &data, Form: stateform.Portable}
+	_, err := view.WriteTo(request)
+	if errors.Is(err, codec.ErrValue) {
+		data.Reset()
+		request.Form = stateform.Digest
+		_, err = view.WriteTo(request)
+	}
+	must(err)
+	return data.String()
 }
 
 func (in *instance) write(view groups.View) string {

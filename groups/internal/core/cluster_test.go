@@ -475,7 +475,7 @@ func (n *testNode) applyBatches() {
 		if m := run.Marker; m != nil {
 			x := testSnapshot{root: Root(id.Of(fmt.Sprintf("%x %q", m.State, n.log))), state: m.State, log: slices.Clone(n.log)}
 			n.snapshots = append(n.snapshots, x)
-			n.eng.SnapshotWritten(n.cluster.now, m.ID, x.root)
+			n.eng.SnapshotWritten(n.cluster.now, m.ID, x.root, false)
 		}
 	}
 	clear(n.batches)

@@ -18,6 +18,7 @@ type HashTask struct {
 type HashResult struct {
 	Finding  wire.Finding // Equal, Unstable or HashFailed
 	Hash     id.ID
+	Form     uint8         // hashes of different forms are not comparable
 	Cooldown time.Duration // see wire.HashResponse
 }
 
@@ -82,7 +83,7 @@ func (r *Replica) Hashed(now time.Duration, task uint64, result HashResult) {
 	r.hasher.running = nil
 	m.Finding = result.Finding
 	m.Hash = result.Hash
-	m.Encoding = id.ID{}.Derive([]byte{r.cfg.Release}, []byte(r.cfg.Type))
+	m.Encoding = id.ID{}.Derive([]byte{r.cfg.Release, result.Form}, []byte(r.cfg.Type))
 	m.Cooldown = min(result.Cooldown, wire.MaxCooldown)
 	r.hasher.respond(r.leaderPeer(), m)
 }

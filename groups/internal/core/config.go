@@ -191,6 +191,9 @@ type Config struct {
 	Snapshots bool
 	// TrialRestore keeps the log until the driver has restored a snapshot. See snapshot_trial.go.
 	TrialRestore bool
+
+	// TracksRollout enables Status.PortableStates. WasRolledOut reports that it was last unset while the member was in a history.
+	TracksRollout, WasRolledOut bool
 	// SavesCopies reports that the driver handles EventSaveCopy.
 	SavesCopies bool
 	// SavesTemporaryCopies reports that it also saves a copy if the merge drops nothing, and handles EventAbsorptionStored.

@@ -60,7 +60,7 @@ func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	index, term := sn.index, sn.term
 	return &raftpb.Snapshot{
 		Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: sn.conf},
-		Data:     appendReference(sn.root, sn.forced),
+		Data:     appendReference(sn.root, sn.unverifiable()),
 	}, nil
 }
 
@@ -77,8 +77,8 @@ func (s *snapshotSender) offer() *snapshot {
 	return sn
 }
 
-// appendReference encodes the data of a MsgSnap: the root, and a byte that is 1 if the snapshot was forced and so has
-// no agreed root.
+// appendReference encodes the data of a MsgSnap: the root, and a byte that is 1 if the log has another root for the
+// snapshot, or none because it was forced.
 func appendReference(root Root, forced bool) []byte {
 	flag := byte(0)
 	if forced {

@@ -20,7 +20,8 @@ import (
 //     reports completion with SnapshotWritten.
 //  3. The leader appends the root of its snapshot to the log (markers.proposeDue). A member with a different root
 //     reports a divergence and does not serve its snapshot (snapshots.agree). Either its state differs, or its state
-//     machine does not serialize deterministically.
+//     machine does not serialize deterministically. If the snapshots of correct members may differ, the member uses its
+//     snapshot like an agreed one, and only a comparison can report a divergence.
 //  4. The leader sends a MsgSnap with the position, the configuration and the root (raftStorage), and tracks the
 //     transfer (snapshotSender).
 //  5. The receiver withholds the message from raft (fetcher.onSnapshot) while its driver fetches the chunks from any
@@ -100,6 +101,7 @@ type snapshot struct {
 	isAgreed      bool
 	proposed      uint64         // term in which this member proposed the root, or zero
 	forced        bool           // taken by this member alone, without a marker
+	mayDiffer     bool           // a root other than the agreed one is no fault
 	trialOnly     bool           // forced only to test Restore, and dropped once it is written
 	replaces      bool           // it displaced a snapshot that was still being written
 	inheritedFrom wire.HistoryID // parent history, if inherited; then it is used only for restarts
@@ -112,8 +114,11 @@ type snapshot struct {
 // intact reports whether the snapshot is completely written, and is not known to be wrong.
 func (sn *snapshot) intact() bool { return sn.written && !sn.invalid }
 
-// offerable reports whether the snapshot has the agreed root, against which a receiver can verify it.
+// offerable reports whether the log has the root for the snapshot's marker, and that root does not prove the snapshot wrong.
 func (sn *snapshot) offerable() bool { return sn.intact() && sn.isAgreed }
+
+// unverifiable reports whether a receiver cannot verify the snapshot against a root in the log.
+func (sn *snapshot) unverifiable() bool { return sn.forced || (sn.isAgreed && sn.root != sn.agreed) }
 
 // replacesLog reports whether a persistent log may be compacted up to the snapshot. A snapshot at a marker must wait for the agreed
 // root, which may still prove it wrong. A forced or inherited snapshot never gets one.
@@ -224,7 +229,7 @@ func (s *snapshots) active(sn *snapshot) bool {
 
 // onWritten records the root of a snapshot, which is zero if writing failed. If the snapshot was dropped before the
 // driver wrote it, it is dropped again.
-func (s *snapshots) onWritten(id uint64, root Root) {
+func (s *snapshots) onWritten(id uint64, root Root, mayDiffer bool) {
 	sn := s.find(id)
 	if sn == nil {
 		s.out.Drop = append(s.out.Drop, id)
@@ -232,6 +237,7 @@ func (s *snapshots) onWritten(id uint64, root Root) {
 		sn.written = true
 		sn.invalid = sn.invalid || root == Root{}
 		sn.root, sn.lastUsed = root, s.now
+		sn.mayDiffer = mayDiffer
 		s.countResult(root != Root{})
 		s.checkRoot(sn)
 		s.statusChanged()
@@ -272,7 +278,8 @@ func (s *snapshots) invalidate(index uint64) {
 // checkRoot reports a divergence to the driver if a successfully written snapshot differs from the agreed root.
 func (s *snapshots) checkRoot(sn *snapshot) {
 	// The write and the agreed root arrive in either order, so the later of the two calls compares the roots.
-	if sn.intact() && sn.isAgreed && sn.root != sn.agreed {
+	differs := sn.intact() && sn.isAgreed && sn.root != sn.agreed
+	if differs && !sn.mayDiffer {
 		sn.invalid = true
 		s.out.Diverged = append(s.out.Diverged, Divergence{Index: sn.userIndex, Root: sn.root, Agreed: sn.agreed})
 	}
@@ -380,9 +387,9 @@ func (s *snapshots) idle() bool {
 }
 
 // SnapshotWritten implements Engine.
-func (r *Replica) SnapshotWritten(now time.Duration, marker uint64, root Root) {
+func (r *Replica) SnapshotWritten(now time.Duration, marker uint64, root Root, mayDiffer bool) {
 	r.advance(now)
-	r.snapshots.onWritten(marker, root)
+	r.snapshots.onWritten(marker, root, mayDiffer)
 }
 
 // SnapshotUsed implements Engine.

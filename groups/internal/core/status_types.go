@@ -115,6 +115,9 @@ type Status struct {
 	Fenced bool
 	// UsesLead reports that this member has seen a call of Lead on any member.
 	UsesLead bool
+
+	// PortableStates reports that a member may run v0.15, so that states must be written and hashed as that release does it.
+	PortableStates bool
 	// Lag is the reason why this member stays behind its peers although it is online.
 	Lag LagCause
 	// VoteDeadline is the time until which this member waits for a vote, or zero; see AwaitsVote.

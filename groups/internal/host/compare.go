@@ -46,7 +46,7 @@ func (l *loop) stateHashed(ev *transfer.Event) {
 	now := l.svc.now()
 	cost := min(ev.Took, l.lastHashTime) // A single long duration may be a pause of the process instead of CPU time.
 	l.lastHashTime = ev.Took
-	result := core.HashResult{Hash: ev.Root, Cooldown: l.svc.hashBudget.spend(now, cost, groups)}
+	result := core.HashResult{Hash: ev.Root, Form: uint8(ev.Form), Cooldown: l.svc.hashBudget.spend(now, cost, groups)}
 	if errors.Is(ev.Err, transfer.ErrUnstable) {
 		result.Finding = wire.Unstable
 	} else if ev.Err != nil {

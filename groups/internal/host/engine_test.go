@@ -96,7 +96,7 @@ func (e *fakeEngine) Fence(time.Duration)                    {}
 
 func (e *fakeEngine) SeedWritten(time.Duration, uint64, []byte, core.Root) {}
 
-func (e *fakeEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID) {
+func (e *fakeEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID, _ bool) {
 	defer e.enter()()
 	e.snapshotRoots = append(e.snapshotRoots, root)
 }

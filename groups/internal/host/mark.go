@@ -104,6 +104,7 @@ func (m *mark) takeViewLocked() {
 	if view, m.err = m.group.snapshots.View(); m.err != nil {
 		return
 	}
+	view = m.group.InSavedForm(view)
 	if whole, ok := view.(*transfer.PartView); ok {
 		view, m.parts = whole.View, whole.Parts
 	}

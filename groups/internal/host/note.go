@@ -22,6 +22,7 @@ type Note struct {
 	Provisional bool // the member's history may lack seed hosts; see seeds.go
 	Replaced    bool // a successor has taken over the state
 	Unused      bool // the member has waited for a bootstrap, and has never had a history
+	RolledOut   bool // see [core.Config.WasRolledOut]
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
@@ -34,6 +35,7 @@ const (
 	noteProvisional
 	noteReplaced
 	noteUnused
+	noteRolledOut
 )
 
 func (n *Note) encode() []byte {
@@ -57,6 +59,9 @@ func (n *Note) encode() []byte {
 	if n.Unused {
 		b[1] |= noteUnused
 	}
+	if n.RolledOut {
+		b[1] |= noteRolledOut
+	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
 
@@ -74,6 +79,7 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
 		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0, Restored: b[1]&noteRestored != 0,
 		Provisional: b[1]&noteProvisional != 0, Replaced: b[1]&noteReplaced != 0, Unused: b[1]&noteUnused != 0,
+		RolledOut: b[1]&noteRolledOut != 0,
 	}, nil
 }
 
@@ -104,7 +110,7 @@ func (gs *groupStore) saveLatest(key id.ID, encode func() ([]byte, error)) error
 // updateNote stores the group's name and ID if they differ from the stored note.
 func (gs *groupStore) updateNote(was Note) {
 	now := Note{Name: gs.cfg.Name, ID: gs.cfg.ID, Online: was.Online && was.ID == gs.cfg.ID, TimeBehind: was.TimeBehind, Provisional: was.Provisional}
-	now.Replaced = was.Replaced
+	now.Replaced, now.RolledOut = was.Replaced, was.RolledOut
 	gs.note.Store(&now)
 	gs.idChanged.Store(gs.storedAs != gs.cfg.ID && !now.Online)
 	if now != was {

@@ -101,7 +101,7 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 	now, e := l.svc.now(), l.engine
 	switch ev.Kind {
 	case transfer.Written:
-		e.SnapshotWritten(now, ev.ID, ev.Root)
+		e.SnapshotWritten(now, ev.ID, ev.Root, ev.MayDiffer)
 		l.snapshotWritten(ev.Err)
 	case transfer.Hashed:
 		l.stateHashed(ev)
@@ -135,6 +135,21 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 		l.fail(ev.Err)
 	}
 }
+
+// followRollout sets the form of the states that this member writes, and stores whether the roll-out is complete.
+func (l *loop) followRollout(s *core.Status) {
+	if !l.cfg.Engine.TracksRollout {
+		return
+	}
+	l.snapshots.SetPortable(s.PortableStates)
+	if n := l.store.currentNote(); !s.HistoryID.IsZero() && n.RolledOut == s.PortableStates {
+		n.RolledOut = !s.PortableStates
+		l.store.writeNoteAsync(n)
+	}
+}
+
+// InSavedForm returns a view that writes v in the form that all members can restore. Releasing the result releases v.
+func (g *Group) InSavedForm(v transfer.View) transfer.View { return g.snapshots.InSavedForm(v) }
 
 // SnapshotFailure reports that this member could not write a snapshot. It is immutable.
 type SnapshotFailure struct {

@@ -44,7 +44,7 @@ func (n *Node) takeSnapshot(m *core.Marker) {
 	w.After(time.Duration(w.Rng.Int64N(int64(500*time.Millisecond))), func() {
 		n.do(func() {
 			if w.Rng.IntN(20) == 0 || w.SnapshotsFail {
-				n.eng.SnapshotWritten(n.clock(), m.ID, core.Root{})
+				n.eng.SnapshotWritten(n.clock(), m.ID, core.Root{}, false)
 				return
 			}
 			s.root = s.hash()
@@ -53,7 +53,7 @@ func (n *Node) takeSnapshot(m *core.Marker) {
 			}
 			n.snapshots[m.ID] = s
 			n.saveSnapshot(m.ID, s)
-			n.eng.SnapshotWritten(n.clock(), m.ID, s.root)
+			n.eng.SnapshotWritten(n.clock(), m.ID, s.root, false)
 		})
 	})
 }

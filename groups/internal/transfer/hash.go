@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/stateform"
 )
 
 // A repeated hash takes two views, and more within repeatTime. A small Go map has the same iteration order in up to seven
@@ -41,36 +42,40 @@ func (s *Snapshots) Hash(task *core.HashTask) {
 	views := make(chan takenView, 2)
 	defer close(views)
 	more := make(chan struct{}, maxEncodings)
+	form := s.comparedForm()
 	s.work.Go(func() {
 		ev := s.hashAll(views, more)
-		ev.ID = task.ID
+		ev.ID, ev.Form = task.ID, form
 		if s.ctx.Err() == nil {
 			s.driver.Notify(ev)
 		}
 	})
-	views <- s.peek()
+	views <- s.peek(form)
 	if !task.Repeat {
 		return
 	}
 	// Each further view replaces one that was hashed, so at most two are open.
 	start, timeout := s.driver.Now(), time.After(repeatTime)
-	views <- s.peek()
+	views <- s.peek(form)
 	for n := 2; n < maxEncodings && s.driver.Now()-start < repeatTime; n++ {
 		select {
 		case _, ok := <-more:
 			if !ok {
 				return
 			}
-			views <- s.peek()
+			views <- s.peek(form)
 		case <-timeout:
 			return
 		}
 	}
 }
 
-func (s *Snapshots) peek() takenView {
+func (s *Snapshots) peek(form stateform.Form) takenView {
 	start := s.driver.Now()
 	view, err := s.takeView(s.machine.Peek)
+	if err == nil {
+		view = s.inForm(view, form)
+	}
 	return takenView{view, err, s.driver.Now() - start}
 }
 

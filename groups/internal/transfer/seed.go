@@ -94,7 +94,7 @@ func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) 
 	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.FromTime(from.Time)); err != nil {
 		return nil, nil, err
 	}
-	_, err = s.write(ctx, x, &core.Marker{ID: m.ID, Index: m.Index, Chunk: m.Chunk, State: state, Trial: m.Trial}, from.View)
+	_, err = s.write(ctx, x, &core.Marker{ID: m.ID, Index: m.Index, Chunk: m.Chunk, State: state, Trial: m.Trial}, s.InSavedForm(from.View))
 	return state, from.Now, err
 }
 

@@ -35,6 +35,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/stateform"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
@@ -123,6 +124,8 @@ type Event struct {
 	Damaged     int              // for PartsDamaged: number of damaged parts
 	Sources     int              // for Fetched: number of members that received requests
 	Took        time.Duration    // for Fetched
+	MayDiffer   bool             // for Written: a correct member can have another root
+	Form        stateform.Form   // for Hashed
 }
 
 // EventKind is the kind of an [Event].
@@ -136,7 +139,7 @@ const (
 	Seeded                            // Seed has finished
 	PartsDamaged                      // the number of damaged parts may have changed
 	PartsFailed                       // a part could not be stored, so the group cannot continue
-	Hashed                            // Hash has finished; the event has ID, Root, Err, Size and Took
+	Hashed                            // Hash has finished; the event has ID, Root, Form, Err, Size and Took
 	Queued                            // a fetch is waiting for other fetches, which advance
 	NeedsMemory                       // the fetch of an in-memory member is waiting for ReleaseState
 )
@@ -164,6 +167,9 @@ type Snapshots struct {
 	loading atomic.Pointer[imageLoad] // the stored snapshot or backup that is being restored, or nil
 
 	minTrialSize atomic.Int64 // size in bytes from which a snapshot needs a trial; see tryRestore
+
+	portable  atomic.Bool // see SetPortable
+	mayDiffer atomic.Bool // a view has set stateform.Writer.MayDiffer
 
 	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
 	detached *detachedFetch // nil if there is none; owned by the group's loop

@@ -31,6 +31,7 @@ func (s *Snapshots) Take(m *core.Marker) {
 		s.driver.Notify(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
 		return
 	}
+	view = s.InSavedForm(view)
 	if set := PartsOf(view); set != nil {
 		set.MarkSaved()
 	}
@@ -50,7 +51,7 @@ func (s *Snapshots) Take(m *core.Marker) {
 		if ctx.Err() != nil {
 			return // the engine has dropped the snapshot
 		}
-		ev := Event{Kind: Written, ID: m.ID, Root: x.root, Err: err}
+		ev := Event{Kind: Written, ID: m.ID, Root: x.root, MayDiffer: s.mayDiffer.Load(), Err: err}
 		if err != nil {
 			ev.Root = id.ID{}
 		}

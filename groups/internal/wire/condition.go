@@ -87,4 +87,5 @@ const (
 	BootstrapOrdered Flags = 1 << iota // the sender is unjoined, and an operator has declared the absent hosts lost
 	HadVoters                          // the sender's history has had several voters at once
 	SavesNoCopy                        // the sender is on disk, but saves no copy of the writes that a merge drops
+	RolledOut                          // the sender has concluded that no member of its history runs v0.15
 )

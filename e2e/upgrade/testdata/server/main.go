@@ -52,6 +52,9 @@ type server struct {
 	workers sync.WaitGroup
 }
 
+// extensions open what the files that not every release compiles add to the server.
+var extensions []func(*mosaik.Network, []groups.Option) error
+
 var commands = map[string]func(s *server, ctx context.Context, arg string) (any, error){
 	"status": (*server).status,
 	"push": func(s *server, ctx context.Context, key string) (any, error) {
@@ -154,6 +157,11 @@ func run() error {
 	}
 	if *opensLarge {
 		if s.large, err = defineLarge(group).open(net); err != nil {
+			return err
+		}
+	}
+	for _, open := range extensions {
+		if err := open(net, group); err != nil {
 			return err
 		}
 	}

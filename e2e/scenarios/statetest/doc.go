@@ -1,0 +1,2 @@
+// Package statetest restarts the members of state machines that save ordinary Go states with groups.SnapshotsOf.
+package statetest
