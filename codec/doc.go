@@ -4,6 +4,8 @@
 // write the same bytes with serde and postcard. The format is compact and canonical: each value has exactly one
 // encoding, and Decode accepts no other.
 //
+// [StateOf] saves and restores the state of a program, which has fewer limits than a message.
+//
 // A writer and a reader have the same type if the fingerprints of their codecs are equal. If they have different
 // versions of a type, [Resolve] builds a decoder from the writer's [Description]. [JSON] converts values to and from
 // JSON using only a description. Use [CBOR] for readers in other languages, [Proto] for protobuf messages, and [Raw]

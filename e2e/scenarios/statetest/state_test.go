@@ -19,7 +19,10 @@ var (
 	fill      = command{Key: binaryKey, Fill: 60, Trader: "bob"}
 )
 
-const filled = `7 "" Mar 1 00:00, 40 "bob" Apr 1 00:00, 50`
+const (
+	opened = `7 "" Mar 1 00:00, 100 "ann" Mar 1 00:00, 50`
+	filled = `7 "" Mar 1 00:00, 40 "bob" Apr 1 00:00, 50`
+)
 
 func TestRestoredMembersBehaveAlike(t *testing.T) {
 	inBothModes(t, func(c *cluster) {
@@ -100,6 +103,7 @@ func TestStateStaysExactDuringOutage(t *testing.T) {
 		c.join(voters)
 		c.do(opening...)
 		c.grow()
+		c.expect(opened)
 		c.restart(1)
 		c.restart(voters)
 		c.do(fill)
@@ -131,7 +135,9 @@ func TestBackupIsExact(t *testing.T) {
 		var backup bytes.Buffer
 		_, err := c.members[1].Backup(c.Context(), &backup)
 		c.check(err)
-		open := func(context.Context) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(backup.Bytes())), nil }
+		open := func(context.Context) (io.ReadCloser, error) {
+			return io.NopCloser(bytes.NewReader(backup.Bytes())), nil
+		}
 		g, err := groups.Join(c.net.Node(voters), groups.KeyFrom("another long secret"), newExchange,
 			groups.ExpectMembers(1), groups.StartFrom(groups.BackupFrom(open)))
 		c.check(err)
