@@ -26,7 +26,7 @@ func (r *Replica) updateRollout() {
 	next := r.rollout
 	if r.inHistory() {
 		// The members of a log that is being replayed may be incomplete.
-		next.complete = !hasOld && (next.complete || knowsAll && r.online() || len(r.bondedIf(says)) > 0)
+		next.complete = !hasOld && (next.complete || (knowsAll && r.online()) || len(r.bondedIf(says)) > 0)
 		next.portable = !next.complete
 	} else { // only the first snapshot of a new history is written now
 		next.portable = hasOld
@@ -45,7 +45,7 @@ func (r *Replica) updateRollout() {
 // memberReleases reports whether a member or a peer that may join runs v0.15, and whether the releases of all members are known.
 func (r *Replica) memberReleases() (hasOld, knowsAll bool) {
 	for _, p := range r.peers {
-		hasOld = hasOld || p.isUp() && p.isOld()
+		hasOld = hasOld || (p.isUp() && p.isOld())
 	}
 	if !r.inHistory() {
 		return hasOld, false
