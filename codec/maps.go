@@ -2,6 +2,8 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/binary"
 	"reflect"
 	"slices"
 	"unsafe"
@@ -91,7 +93,7 @@ func (m *mapScratch) sort(dst []byte) ([]byte, error) {
 	if inOrder {
 		return dst, nil
 	}
-	slices.SortFunc(m.entries, func(a, b mapEntry) int { return compareKeys(dst, a, b) })
+	sortEntries(dst, m.entries)
 	m.sorted = slices.Grow(m.sorted[:0], len(dst)-start)
 	for i, e := range m.entries {
 		if i > 0 && compareKeys(dst, m.entries[i-1], e) == 0 {
@@ -101,6 +103,43 @@ func (m *mapScratch) sort(dst []byte) ([]byte, error) {
 	}
 	copy(dst[start:], m.sorted)
 	return dst, nil
+}
+
+// minRankedEntries is the size of a map from which ranking its keys is faster than comparing them in the buffer.
+const minRankedEntries = 256
+
+// sortEntries sorts entries by their keys in buf.
+func sortEntries(buf []byte, entries []mapEntry) {
+	if len(entries) < minRankedEntries {
+		slices.SortFunc(entries, func(a, b mapEntry) int { return compareKeys(buf, a, b) })
+		return
+	}
+	// Most comparisons need only the eight bytes after the common prefix. Keeping those in the entry avoids cache misses.
+	common := buf[entries[0].key:entries[0].value]
+	for _, e := range entries {
+		for !bytes.HasPrefix(buf[e.key:e.value], common) {
+			common = common[:len(common)-1]
+		}
+	}
+	type rankedEntry struct {
+		rank uint64
+		mapEntry
+	}
+	ranked := make([]rankedEntry, len(entries))
+	for i, e := range entries {
+		var head [8]byte
+		copy(head[:], buf[e.key+len(common):e.value])
+		ranked[i] = rankedEntry{binary.BigEndian.Uint64(head[:]), e}
+	}
+	slices.SortFunc(ranked, func(a, b rankedEntry) int {
+		if a.rank != b.rank {
+			return cmp.Compare(a.rank, b.rank)
+		}
+		return compareKeys(buf, a.mapEntry, b.mapEntry)
+	})
+	for i := range ranked {
+		entries[i] = ranked[i].mapEntry
+	}
 }
 
 func compareKeys(buf []byte, a, b mapEntry) int {

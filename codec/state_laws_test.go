@@ -329,3 +329,22 @@ func TestComparedForms(t *testing.T) {
 		}
 	})
 }
+
+// Large maps are sorted by another method than small ones.
+func TestSortOfLargeMap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		prefix := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, "prefix")
+		tails := rapid.SliceOfN(rapid.SliceOfN(rapid.ByteMax(1), 0, 12), minRankedEntries, 2*minRankedEntries).Draw(t, "tails")
+		var buf []byte
+		var entries []mapEntry
+		for _, tail := range tails {
+			start := len(buf)
+			buf = append(append(buf, prefix...), tail...)
+			entries = append(entries, mapEntry{key: start, value: len(buf)})
+		}
+		sortEntries(buf, entries)
+		if !slices.IsSortedFunc(entries, func(a, b mapEntry) int { return compareKeys(buf, a, b) }) {
+			t.Fatal("the entries are not sorted")
+		}
+	})
+}

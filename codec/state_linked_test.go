@@ -287,3 +287,16 @@ func TestFreezeAllocatesLittle(t *testing.T) {
 		}
 	}
 }
+
+// A struct and its first field have one address.
+func TestObjectsAtOneAddress(t *testing.T) {
+	type state struct {
+		Node  *listNode
+		N, M  *int
+		Again *listNode
+	}
+	node := &listNode{N: 4}
+	if got := restored[state](t, &state{node, &node.N, &node.N, node}); got.Node != got.Again || got.N != got.M || *got.N != 4 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -54,9 +54,12 @@ type place struct {
 // freezer makes a frozen state.
 type freezer struct {
 	*frozen
-	// found holds the objects by number, including those that are not encoded yet, and numbers is its inverse.
-	found   []place
-	numbers map[place]uint32
+	// found holds the objects by number, including those that are not encoded yet.
+	found []place
+	// numbers is the inverse of found for the first object at each address, and nested for further ones. A key without pointers
+	// makes the map twice as fast.
+	numbers map[uintptr]uint32
+	nested  map[place]uint32
 	// zoneNumbers is the inverse of zones.
 	zoneNumbers map[zone]int
 	// open holds the maps and slices below MaxDepth that are being encoded.
@@ -74,11 +77,12 @@ var (
 func freeze(root *shape, p unsafe.Pointer, hasPointers bool, last frozenSize) (*frozen, error) {
 	room := func(n int) int { return n + n/16 } // for the state to grow
 	f := &freezer{
-		frozen: &frozen{objects: make([]frozenObject, 0, room(last.objects)), targets: make([]uint32, 0, room(last.targets))},
-		found:  append(make([]place, 0, room(last.objects)), place{root, p}), numbers: make(map[place]uint32, room(last.objects)),
+		frozen:  &frozen{objects: make([]frozenObject, 0, room(last.objects)), targets: make([]uint32, 0, room(last.targets))},
+		found:   make([]place, 0, room(last.objects)),
+		numbers: make(map[uintptr]uint32, room(last.objects)), nested: map[place]uint32{},
 		zoneNumbers: map[zone]int{}, open: map[sliceHeader]bool{}, hasPointers: hasPointers,
 	}
-	f.numbers[f.found[0]] = 0
+	f.number(place{root, p})
 	data := make([]byte, 0, room(last.data))
 	for i := 0; i < len(f.found); i++ {
 		o := f.found[i]
@@ -120,6 +124,8 @@ func (f *freezer) appendSteps(dst []byte, steps []step, base unsafe.Pointer, dep
 				n++
 			}
 			dst, _ = appendSteps(dst, steps[:n], base, 0)
+		case s.kind == kTime:
+			dst = appendZonedTime(dst, *(*time.Time)(p), f.zoneNumber(*(*time.Time)(p)))
 		case s.kind.isPlain():
 			dst, err = appendSteps(dst, steps[:1], base, 0)
 		default:
@@ -135,8 +141,6 @@ func (f *freezer) appendSteps(dst []byte, steps []step, base unsafe.Pointer, dep
 
 func (f *freezer) appendComposite(dst []byte, s *shape, p unsafe.Pointer, depth int) ([]byte, error) {
 	switch {
-	case s.kind == kTime:
-		return appendZonedTime(dst, *(*time.Time)(p), f.zoneNumber(*(*time.Time)(p))), nil
 	case s.kind == kOption:
 		return appendUvarint(dst, uint64(f.link(s.elem, *(*unsafe.Pointer)(p)))), nil
 	case s.kind == kArray:
@@ -171,15 +175,29 @@ func (f *freezer) link(s *shape, p unsafe.Pointer) link {
 	if s.typ.Size() == 0 { // Go does not define whether such pointers are equal
 		return linkInline
 	}
-	n, found := f.numbers[place{s, p}]
-	if !found {
-		n = uint32(len(f.found))
-		f.numbers[place{s, p}] = n
-		f.found = append(f.found, place{s, p})
-	}
+	n, found := f.number(place{s, p})
 	f.shares = f.shares || found
 	f.targets = append(f.targets, n)
 	return linkTo(int(n))
+}
+
+// number returns the number of an object, and whether it has been found before.
+func (f *freezer) number(v place) (n uint32, found bool) {
+	n, found = f.numbers[uintptr(v.at)]
+	isNested := found && f.found[n] != v
+	if isNested {
+		n, found = f.nested[v]
+	}
+	if found {
+		return n, true
+	}
+	n, f.found = uint32(len(f.found)), append(f.found, v)
+	if isNested {
+		f.nested[v] = n
+	} else {
+		f.numbers[uintptr(v.at)] = n
+	}
+	return n, false
 }
 
 func (f *freezer) zoneNumber(t time.Time) int {
@@ -208,6 +226,9 @@ func (f *freezer) appendSlice(dst []byte, elem *shape, v *sliceHeader, depth int
 }
 
 func (f *freezer) appendElems(dst []byte, elem *shape, p unsafe.Pointer, n, depth int) (_ []byte, err error) {
+	if !slices.ContainsFunc(elem.steps, func(s step) bool { return s.kind > kF64 }) {
+		return appendElems(slices.Grow(dst, n*elem.min), elem, p, n, 0) // numbers cannot fail
+	}
 	size := elem.typ.Size()
 	for i := range n {
 		if dst, err = f.appendSteps(reserve(dst), elem.steps, unsafe.Add(p, uintptr(i)*size), depth); err != nil {

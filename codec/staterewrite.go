@@ -1,7 +1,5 @@
 package codec
 
-import "slices"
-
 // rewriter copies the values of a frozen state, and replaces their links and zones.
 type rewriter struct {
 	*frozen
@@ -187,7 +185,7 @@ func (w *rewriter) copyMap(r *reader, s *shape, depth int) error {
 		_, _ = r.skip(s.elem, depth)
 	}
 	end := r.pos
-	slices.SortFunc(entries, func(a, b mapEntry) int { return compareKeys(r.buf, a, b) })
+	sortEntries(r.buf, entries)
 	for i, e := range entries {
 		if i > 0 && compareKeys(r.buf, entries[i-1], e) == 0 {
 			return errDuplicateKey // Binary methods gave two keys the same encoding.
