@@ -25,7 +25,7 @@ func TestSnapshotsAreReplaced(t *testing.T) {
 		for index := range uint64(3) {
 			s.add(snapshot{index: 10 * (index + 1)})
 			if index == 0 {
-				s.onWritten(1, Root{1})
+				s.onWritten(1, Root{1}, false)
 				s.agree(10, Root{1})
 			}
 		}
@@ -34,7 +34,7 @@ func TestSnapshotsAreReplaced(t *testing.T) {
 			want = []uint64{1, 3}
 		}
 		expect(t, "snapshots", s.ids(), want)
-		s.onWritten(3, Root{3})
+		s.onWritten(3, Root{3}, false)
 		s.agree(30, Root{3})
 		if fetched, saved := s.pins(); persistent && fetched != 10 || saved != 30 {
 			t.Errorf("pins() = %d, %d", fetched, saved)
@@ -59,7 +59,7 @@ func TestInheritedSnapshotStays(t *testing.T) {
 	t.Parallel()
 	s := &snapshots{env: newEnv(), persistent: true}
 	s.add(snapshot{index: 10})
-	s.onWritten(1, Root{1})
+	s.onWritten(1, Root{1}, false)
 	s.agree(10, Root{1})
 	s.inherit(wire.HistoryID{1}, &raftpb.ConfState{Voters: []uint64{1}})
 	s.agree(10, Root{2})
@@ -88,7 +88,7 @@ func TestOfferedSnapshot(t *testing.T) {
 	} {
 		s := &snapshots{env: newEnv()}
 		s.add(snapshot{index: 10, conf: conf, forced: x.forced})
-		s.onWritten(1, Root{1})
+		s.onWritten(1, Root{1}, false)
 		if x.agreed {
 			s.agree(10, Root{1})
 		}
