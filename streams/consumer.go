@@ -220,10 +220,7 @@ func (c *Consumer[T]) next(out *T, sent **engine.Sent) (*engine.ConsumerSide, en
 	if err == nil {
 		*out = c.scratch
 	}
-	if err != nil || !c.pointerFree {
-		var zero T
-		c.scratch = zero
-	}
+	c.scratch = *new(T) // a decoder may leave fields unchanged, as json.Unmarshal does
 	if err != nil {
 		return undecodable(cs, err)
 	}

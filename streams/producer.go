@@ -226,10 +226,7 @@ func (p *sharedProducer[T]) commit(buf []byte, v T, parent *tracing.Parent) erro
 	}
 	p.scratch = v
 	buf, err := p.codec.Append(buf, &p.scratch)
-	if !p.pointerFree {
-		var zero T
-		p.scratch = zero
-	}
+	p.scratch = *new(T) // releases the item's memory
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}

@@ -2,7 +2,6 @@ package streams
 
 import (
 	"context"
-	"encoding"
 	"errors"
 	"fmt"
 	"reflect"
@@ -20,13 +19,12 @@ import (
 
 // stream holds the fields that producers and consumers have in common.
 type stream[T any] struct {
-	svc         *engine.Service
-	tracer      *tracing.Tracer
-	name        string
-	label       string // display name; for an item type, it omits the package path
-	id          id.ID
-	codec       codec.Codec[T]
-	pointerFree bool // items contain no pointers, so a scratch value needs no reset
+	svc    *engine.Service
+	tracer *tracing.Tracer
+	name   string
+	label  string // display name; for an item type, it omits the package path
+	id     id.ID
+	codec  codec.Codec[T]
 }
 
 // openStream determines the name and codec of a stream, and attaches the streams service to the node.
@@ -54,7 +52,6 @@ func openStream[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	if err != nil {
 		return out, fmt.Errorf("streams: items of type %v: %w", reflect.TypeFor[T](), err)
 	}
-	out.pointerFree = out.codec.Name() == "postcard/1" && isPointerFree(reflect.TypeFor[T]())
 	out.tracer = node.Of(net).Tracer
 	out.svc, err = node.Attach(node.Of(net), "streams", engine.Start)
 	if err != nil {
@@ -109,27 +106,4 @@ func typeName(t reflect.Type) string {
 		return t.PkgPath() + "." + t.Name()
 	}
 	return t.String()
-}
-
-// isPointerFree reports whether values of type t contain no pointers, and decoding overwrites them completely.
-func isPointerFree(t reflect.Type) bool {
-	if reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()) {
-		return false
-	}
-	switch t.Kind() {
-	case reflect.Array:
-		return isPointerFree(t.Elem())
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if !f.IsExported() || !isPointerFree(f.Type) {
-				return false
-			}
-		}
-		return true
-	case reflect.Chan, reflect.Func, reflect.Interface, reflect.Map, reflect.Pointer, reflect.Slice, reflect.String,
-		reflect.UnsafePointer:
-		return false
-	default:
-		return true
-	}
 }
