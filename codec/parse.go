@@ -221,7 +221,7 @@ func (p *parser) leaf() (*shape, error) {
 		}
 		return nil, errors.New("unterminated type name")
 	}
-	n := strings.IndexAny(p.rest, ",}>]")
+	n := strings.IndexAny(p.rest, ",}>] ") // a space starts strictMark
 	if n < 0 {
 		n = len(p.rest)
 	}
