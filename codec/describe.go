@@ -34,7 +34,8 @@ func fingerprint(description string) (sum [32]byte) {
 //	map[K]V
 //	{a X, b Y}     struct; the field "a:json {}" marks a as a json.RawMessage
 //	<0 X, 1 Y>     union, with tags
-//	binary(name)   output of the type's binary methods; the name ends in " as codec" for a registered codec
+//	binary(name)   output of the type's binary methods; the name ends in " as codec" for a registered codec;
+//	               see stableName for the type arguments in it
 //	proto(name)    protobuf message
 //	#n             reference to the n-th composite of the description, counted from 0 in the order of opening:
 //	               an earlier struct or union, or any composite that encloses the reference

@@ -35,7 +35,7 @@ func (s *shape) extends(b *shape, assumed map[[2]*shape]bool) bool {
 		return true
 	}
 	assumed[pair] = true
-	if s.kind != b.kind || s.len != b.len || s.name != b.name || len(s.fields) != len(b.fields) ||
+	if s.kind != b.kind || s.len != b.len || !s.sameName(b) || len(s.fields) != len(b.fields) ||
 		s.key != nil && !s.key.extends(b.key, assumed) || s.elem != nil && !s.elem.extends(b.elem, assumed) {
 		return false
 	}

@@ -23,7 +23,7 @@ func Former[T any](c Codec[T], description string) Codec[T] {
 		cfg.marksRawJSON = false
 		plain := Former(Must(typed[T](formatOf(reflect.TypeFor[T](), cfg))), description) // the type has been compiled before
 		switch {
-		case Description(plain) != description:
+		case Respell(Description(plain), description) != description:
 		case len(cfg.unregistered) > 0: // c checks each value against the registered codecs
 			return formerCodec[T]{plain, c}
 		default:
