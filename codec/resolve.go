@@ -40,6 +40,7 @@ var (
 //   - Union members are matched by tag.
 //   - An integer can be read as an integer of any size and sign, and a float32 as a float64.
 //   - T can be read as *T, and *T as T. A nil pointer is read as zero.
+//   - A generic type with its own encoding matches if its type arguments differ only in the names of declared types.
 //   - The same rules apply to the elements of slices, maps, and arrays of equal length.
 //
 // Resolve returns an [ErrIncompatible] for any other difference, for structs without a common field, for unions without
@@ -185,7 +186,7 @@ func (m match) sameLeaf() bool {
 	case kBytes, kRaw:
 		return m.from.kind == m.to.kind && m.from.len == m.to.len && m.from.elem.kind == m.to.elem.kind
 	default:
-		return kindNames[m.from.kind] == kindNames[m.to.kind] && m.from.name == m.to.name
+		return kindNames[m.from.kind] == kindNames[m.to.kind] && m.from.sameName(m.to)
 	}
 }
 
