@@ -1,6 +1,8 @@
 package coding
 
 import (
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -9,12 +11,21 @@ import (
 // A collection keeps the encoding with which its types were declared. A handle whose program has since registered a codec for one of
 // them adopts that former encoding from the schema; see codec.Former. It also adopts a declared type that lacks only the markers of
 // codec.MarkRawJSON. Declaring them would make that type the latest version, so the fields of later versions would count as removed.
+// Finally, it adopts the names of type arguments, which replicas compare exactly; see codec.Respell.
 
 // isRegistered reports whether a description or a type string contains a type with a registered codec.
 func isRegistered(typ string) bool { return strings.Contains(typ, " as ") && isOpaque(typ) }
 
 // hasMarkers reports whether a description has the markers of codec.MarkRawJSON.
 func hasMarkers(description string) bool { return strings.Contains(description, ":json ") }
+
+// genericOpaqueType matches the start of a generic type with binary methods or a registered codec.
+var genericOpaqueType = regexp.MustCompile(`binary\([^()]*\[`)
+
+// hasTypeArguments reports whether one of the descriptions or type strings has the type arguments of a generic type.
+func hasTypeArguments(types ...string) bool {
+	return slices.ContainsFunc(types, genericOpaqueType.MatchString)
+}
 
 // KeysUnknown reports whether the handle needs a schema before it can encode a key.
 func (t *Types) KeysUnknown() bool {
@@ -32,7 +43,8 @@ func versionOf(s *replica.Schema) schemaVersion {
 	return schemaVersion{replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}, len(s.Types)}
 }
 
-// adoptFormer drops the registrations and the markers that a declared schema predates, unless the types are pinned.
+// adoptFormer drops the registrations and the markers that a declared schema predates, and adopts its names of type arguments. It does
+// not change pinned types.
 func (t *Types) adoptFormer(s *replica.Schema) {
 	version := versionOf(s)
 	if last := t.examined.Load(); last != nil && *last == version { // a member calls this after each command
@@ -49,8 +61,8 @@ func (t *Types) adoptFormer(s *replica.Schema) {
 	if !HasJSONValues(s) {
 		value = formerCoder(t.Value, s.Types...)
 	}
-	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: c.Row.Priority, Value: replica.TypeString(value.description())}
-	if row != c.Row {
+	t.spelling = replica.Schema{Key: s.Key, Priority: s.Priority, Types: s.Types}
+	if row := t.rowOf(key, value, c.Row.Priority); row != c.Row {
 		_ = t.setCodecs(key, value, row.Priority) // CheckSchema reports the mismatch
 	}
 }

@@ -45,8 +45,9 @@ type Types struct {
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
 	// changes if the collection has JSON values or predates a registered codec.
 	Current atomic.Pointer[Codecs]
-	// Registered is set if a Go type contains a type with a registered codec or a marked json.RawMessage, so that the schema may have
-	// a former description of it. registeredKeys is set if the type of the keys contains a type with a registered codec.
+	// Registered is set if a Go type contains a type with a registered codec, a generic type with binary methods or a marked
+	// json.RawMessage, so that the schema may have a former description of it. registeredKeys is set if the type of the keys contains a
+	// type with a registered codec.
 	Registered, registeredKeys bool
 	// examined identifies the latest schema that adoptFormer has seen. It is nil before the first one.
 	examined atomic.Pointer[schemaVersion]
@@ -63,8 +64,10 @@ type Types struct {
 	versions atomic.Pointer[replica.Versions]
 	foreign  atomic.Pointer[foreignFields]
 
-	// mu guards decoders, and writes to current and pinned.
+	// mu guards spelling and decoders, and writes to current and pinned.
 	mu sync.RWMutex
+	// spelling has the types whose names of type arguments the handle uses. It is empty until adoptFormer sets it.
+	spelling replica.Schema
 	// decoders caches the decoders for other versions of the value type, by type string.
 	decoders map[string]Decoder
 	// Pinned is set once a handle has encoded a value. current does not change afterwards.
@@ -135,7 +138,8 @@ func newTypes(p Pair, priorities *Types, declaresJSON bool) (*Types, error) {
 	t.OpaqueValues = isOpaque(description)
 	t.opaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
 	t.registeredKeys = isRegistered(keys)
-	t.Registered = t.registeredKeys || isRegistered(description) || hasMarkers(description)
+	t.Registered = t.registeredKeys || isRegistered(description) || hasMarkers(description) ||
+		hasTypeArguments(keys, priorityType, description)
 	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
 	t.mayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
 	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct           // such as a cached hash or a time zone
@@ -148,7 +152,7 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 	if err != nil {
 		return fmt.Errorf("collections: keys: %w", err)
 	}
-	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
+	row := t.rowOf(key, value, priorityType)
 	c := &Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest(), messages: messageMergerOf(value)}
 	c.keyOrder = sync.OnceValue(func() *keyOrder { return t.newKeyOrder(c) })
 	if converter, ok := value.(convertingCoder); ok {
@@ -159,6 +163,13 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 	}
 	t.Current.Store(c)
 	return nil
+}
+
+// rowOf returns the types that the handle declares for these coders.
+func (t *Types) rowOf(key, value coder, priorityType string) replica.RowType {
+	return t.spelling.Respell(replica.RowType{
+		Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description()),
+	})
 }
 
 // IsSameAs reports whether two handles of a replica can share their types.

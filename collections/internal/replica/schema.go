@@ -113,6 +113,10 @@ func (s *Schema) CheckTypes(t RowType) error {
 		if err == nil {
 			_, err = codec.Compare(own, otherSchema)
 		}
+		// Compare ignores the names of type arguments, but a declaration must have the same result in all releases.
+		if err == nil && codec.Respell(own, otherSchema) != own {
+			err = errors.New("their type arguments have other names; open the collection again to use the stored names")
+		}
 		if format != other {
 			err = errors.New("they are encoded in another way")
 		}
@@ -121,6 +125,25 @@ func (s *Schema) CheckTypes(t RowType) error {
 		}
 	}
 	return nil
+}
+
+// Respell returns t with the names that the schema gives to type arguments; see [codec.Respell].
+func (s *Schema) Respell(t RowType) RowType {
+	t.Key, t.Priority = respell(t.Key, s.Key), respell(t.Priority, s.Priority)
+	for _, stored := range s.Types {
+		t.Value = respell(t.Value, stored)
+	}
+	return t
+}
+
+// respell is [codec.Respell] for type strings.
+func respell(typ, stored string) string {
+	if typ == "" {
+		return ""
+	}
+	format, description := SplitType(typ)
+	_, storedDescription := SplitType(stored)
+	return TypeString(format, codec.Respell(description, storedDescription))
 }
 
 // find returns the 1-based index of the types with a digest, or zero if they are not declared.
