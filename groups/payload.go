@@ -94,8 +94,10 @@ func newPayloadWriter(types wire.Types, own schema, compare func(active string) 
 	if own.description == "" {
 		return w
 	}
-	w.header = types.Head(own.description)
-	if active := types.Last(); active != "" {
+	active := types.Last()
+	// A member of v0.15 would skip a command whose type arguments have other names than in the active type.
+	w.header = types.Head(codec.Respell(own.description, active))
+	if active != "" {
 		w.lossCheck, w.err = lossCheckOf(compare(active))
 		if w.lossCheck != nil {
 			w.converter, w.err = codec.Convert(own.codec, own.description, active)

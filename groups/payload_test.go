@@ -34,3 +34,16 @@ func TestMergeAcrossRegister(t *testing.T) {
 		}
 	}
 }
+
+// Members of v0.15 apply a command only if its type arguments have the names of the active type.
+func TestPayloadHasNamesOfActiveType(t *testing.T) {
+	const own, active = "{A binary(mo.Option[shop.Amount])} !", "{A binary(mo.Option[shop.Cents])} !"
+	types := wire.Types("").Add(active)
+	w := newPayloadWriter(types, schema{codec: "postcard/1", description: own}, func(active string) (*codec.Comparison, error) {
+		return codec.Compare(own, active)
+	})
+	header, _ := wire.CutHead(w.header)
+	if written, _ := types.TypeOf(header); written != active || w.err != nil {
+		t.Errorf("the payload has the type %s and the error %v, want %s", written, w.err, active)
+	}
+}
