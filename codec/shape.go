@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"unicode"
 )
 
 // kind specifies how a value is encoded.
@@ -215,8 +216,7 @@ func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 			return pathError(at, "is not exported; export it, exclude it with the tag `mosaik:\"-\"`, "+
 				"give %v the methods AppendBinary and UnmarshalBinary, or %s", s.typ, registerAdvice(s.typ))
 		case isHiddenFromJSON(f) && len(b.cfg.unregistered) == 0: // data that predates a registered codec has the field
-			return pathError(at, "has the tag `json:\"-\"`, but would be sent and shown to clients; "+
-				"add the tag `mosaik:\"-\"` to exclude it, or `mosaik:%q` to keep it", f.Name)
+			return b.hiddenFieldError(f, key, at)
 		}
 		if skip {
 			if key && f.Name != "_" {
@@ -249,17 +249,15 @@ func fieldName(f reflect.StructField) (name string, skip bool, err error) {
 		return "", true, nil
 	case !tagged:
 		return f.Name, false, nil
-	case tag == "" || strings.ContainsFunc(tag, func(r rune) bool { return !isNameRune(r) }):
+	case tag == "" || strings.ContainsFunc(tag, func(r rune) bool { return !isTagRune(r) }):
 		return "", false, fmt.Errorf("tag `mosaik:%q`: a name may contain only letters, digits, _ and -", tag)
 	default:
 		return tag, false, nil
 	}
 }
 
-// isHiddenFromJSON reports whether only a json tag excludes a field.
-func isHiddenFromJSON(f reflect.StructField) bool {
-	return f.Tag.Get("json") == "-" && f.Tag.Get("mosaik") == "" && f.Name != "_"
-}
+// isTagRune accepts all characters of Go identifiers, so that a tag can keep the former name of any field.
+func isTagRune(r rune) bool { return isNameRune(r) || unicode.IsLetter(r) || unicode.IsDigit(r) }
 
 func isNameRune(r rune) bool {
 	return r == '_' || r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'

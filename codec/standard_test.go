@@ -191,7 +191,7 @@ func TestAcceptedTypesRoundTrip(t *testing.T) {
 
 	checkBothCodecs[jsonExcludes](t, "`mosaik:\"B\"` to keep it", "json:\"-\"")
 	checkBothCodecs[jsonExcludesUnexported](t, hidden, hidden)
-	checkBothCodecs[jsonExcludesBase](t, "`mosaik:\"-\"` to exclude it", "json:\"-\"")
+	checkBothCodecs[jsonExcludesBase](t, "`mosaik:\"Base\"` to keep it", "json:\"-\"")
 	checkBothCodecs[keptForCBOR](t, "", "")
 	checkBothCodecs[mosaikExcludes](t, "", "add the tag `cbor:\"-\"`")
 	checkBothCodecs[bothExclude](t, "", "")
