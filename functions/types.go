@@ -45,8 +45,9 @@ func digest(text string) uint64 {
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
 
-// ErrTypeMismatch reports that the caller's types are incompatible with the function's types. The function was not
-// called.
+// ErrTypeMismatch reports that the caller's types are incompatible with the function's types. That includes two versions
+// of the request or the response that each have a field that the other lacks, as after a rename; see
+// [codec.CheckRenames]. The function was not called.
 var ErrTypeMismatch = errors.New("functions: type mismatch")
 
 // decoderFor returns a decoder for values that another program has encoded with the given type string.
@@ -58,11 +59,15 @@ func decoderFor[T any](own codec.Codec[T], text string) (codec.Decoder[T], error
 	if name != own.Name() {
 		return nil, fmt.Errorf("it is written as %s and read as %s", text, typeString(own))
 	}
-	return codec.Resolve(own, description)
+	d, err := codec.Resolve(own, description)
+	if err != nil {
+		return nil, err
+	}
+	return d, codec.CheckRenames(description, codec.Description(own))
 }
 
 // checkResponseType returns an error if a caller that expects the type wanted cannot decode responses of the type
-// response.
+// response, or might read a renamed field as zero.
 func checkResponseType(response, wanted string) error {
 	if response == wanted {
 		return nil
@@ -75,7 +80,11 @@ func checkResponseType(response, wanted string) error {
 	if name != other {
 		return fmt.Errorf("the response is encoded as %s, but the caller expects %s", name, other)
 	}
-	if _, err := codec.Compare(from, to); err != nil {
+	_, err := codec.Compare(from, to)
+	if err == nil {
+		err = codec.CheckRenames(from, to)
+	}
+	if err != nil {
 		return fmt.Errorf("the response: %w", err)
 	}
 	return nil

@@ -78,7 +78,11 @@ func (s *stream[T]) resolve(of wire.Schema) (any, error) {
 	case of.Fingerprint == s.codec.Fingerprint():
 		return nil, nil
 	}
-	return codec.Resolve(s.codec, of.Description)
+	d, err := codec.Resolve(s.codec, of.Description)
+	if err != nil {
+		return nil, err
+	}
+	return d, codec.CheckRenames(of.Description, codec.Description(s.codec))
 }
 
 // SchemaOf requests the item type of a stream from a node. The node reports the type of its producer or, if it has no

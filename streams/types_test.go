@@ -57,11 +57,6 @@ func TestChangedTypes(t *testing.T) {
 		Price  int32 `mosaik:"Cents"`
 	}
 	checkTypeChange(t, "renamed a field, with the tag", oldQuote{"ETH", 5}, renamed{"ETH", 5}, renamed{"SOL", 6}, oldQuote{"SOL", 6})
-	type untagged struct {
-		Symbol string
-		Price  int32
-	}
-	checkTypeChange(t, "renamed a field, without the tag", oldQuote{"ETH", 5}, untagged{"ETH", 0}, untagged{"SOL", 6}, oldQuote{"SOL", 0})
 	type wider struct {
 		Symbol string
 		Cents  int64
@@ -191,6 +186,18 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 		checkRejected[double, single](t, net, "float64 to float32", "field Rate is written as float64 and read as float32")
 		checkRejected[three, two](t, net, "length of an array", "field Rates")
 		checkRejected[single, renamed](t, net, "all names at once", "")
+	})
+}
+
+// A field that is renamed without the tag would read zero, so the consumer rejects the producer and names both remedies.
+func TestRenamedFieldIsRejected(t *testing.T) {
+	type untagged struct {
+		Symbol string
+		Price  int32
+	}
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		checkRejected[oldQuote, untagged](t, net, "new consumer", "the tag `mosaik:\"Cents\"` or `mosaik:\"Price\"`, or declare both fields in one type")
+		checkRejected[untagged, oldQuote](t, net, "new producer", "field Price is not read, and Cents would be zero")
 	})
 }
 
