@@ -323,6 +323,8 @@ type Stream struct {
 	Reason string `json:"reason,omitempty"`
 	// Code is the code of Reason.
 	Code Code `json:"code,omitempty"`
+	// Note names a possible cause if a consumer has no producer, such as a renamed item type.
+	Note string `json:"note,omitempty"`
 	// Items is the number of items that the program has sent, or that the consumer has received.
 	Items uint64 `json:"items"`
 	// Dropped is the number of items that were dropped because a consumer lagged. Only producers count them.
@@ -401,6 +403,9 @@ func (n Node) String() string {
 		fmt.Fprintf(&b, "%s %s: %s", what, s.Label(), humanize.Count(len(s.Channels), others))
 		if s.Reason != "" {
 			fmt.Fprintf(&b, "; %s", s.Reason)
+		}
+		if s.Note != "" {
+			fmt.Fprintf(&b, "; %s", s.Note)
 		}
 		b.WriteByte('\n')
 	}

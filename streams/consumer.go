@@ -68,6 +68,7 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	src, err := st.svc.Consume(engine.SourceConfig{
 		Stream:    st.id,
 		Name:      st.label,
+		Unnamed:   s.name == "",
 		Schema:    st.schema(),
 		Any:       takesAny,
 		Resolve:   st.resolve,

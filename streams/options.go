@@ -183,7 +183,8 @@ func identityOption(name string, apply func(*settings) error) Option {
 
 // Named sets the name of the stream. Producers and consumers with the same name belong to the same stream. A name of
 // exactly 64 hexadecimal digits is used as the stream id itself. The default is the name of the item type, including
-// its package path.
+// its package path and its type arguments. That default changes if one of these types is renamed or moved, which can also
+// happen in a new release of Go, so name a stream that different builds share.
 func Named(name string) Option {
 	return identityOption("Named", func(s *settings) error {
 		if input.Text(name) == "" {
@@ -195,8 +196,8 @@ func Named(name string) Option {
 }
 
 // WithCodec sets the encoding of the items. The default is [codec.For]. Producers and consumers must use the same
-// codec, but their types may be different versions of one type; see [codec.Resolve]. If a consumer cannot read the
-// producer's type, its Status shows the reason [SchemaMismatch] and the offending field.
+// codec, but their types may be different versions of one type; see [codec.Resolve] and [codec.CheckRenames]. If a
+// consumer cannot read the producer's type, its Status shows the reason [SchemaMismatch] and the offending field.
 func WithCodec[T any](c codec.Codec[T]) Option {
 	return identityOption("WithCodec", func(s *settings) error {
 		if c == nil {

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -53,7 +54,8 @@ type Status struct {
 	// Reason explains why the producer or consumer is offline, or which slow consumer blocks Send. It is empty
 	// otherwise.
 	Reason string
-	// Note names another possible cause if there is no channel, such as peers with a different network secret.
+	// Note names another possible cause if there is no channel, such as peers with a different network secret,
+	// or a stream that differs only in the name of its item type.
 	Note     string
 	Channels []Channel
 	Refused  []Refusal
@@ -94,6 +96,7 @@ func (c *Consumer[T]) Status() Status {
 	}
 	s.Reason = c.src.WaitReason()
 	s.setNote(c.svc)
+	s.Note = cmp.Or(c.src.TypeNameNote(), s.Note)
 	return s
 }
 

@@ -107,6 +107,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		src.reportDeparture(sub)
 		src.removeProducer(sub.peer)
 	}
+	s.searchTypeNames(src, catalog, plan)
 	plan.wakeAt(src.admission.Tick(plan.now))
 }
 

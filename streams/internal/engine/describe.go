@@ -86,7 +86,7 @@ func (s *Sink) describe() status.Stream {
 func (s *Source) describe() status.Stream {
 	cause := s.waitReason()
 	out := s.svc.describe(status.Stream{
-		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: cause.Text, Code: cause.Code,
+		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: cause.Text, Code: cause.Code, Note: s.TypeNameNote(),
 	}, s.Channels(), s.Refusals(), s)
 	for _, c := range out.Channels {
 		out.Items += c.Items

@@ -18,6 +18,8 @@ import (
 type SourceConfig struct {
 	Stream id.ID
 	Name   string // display name
+	// Unnamed is set if the stream has the name of its item type; see typenames.go.
+	Unnamed bool
 	wire.Schema
 	Any bool // the consumer accepts any type, and requests Schema first
 	// Resolve returns a decoder for items of a different type, or an error if they cannot be read. It is called outside
@@ -71,6 +73,7 @@ type Source struct {
 	waiting           atomic.Int32  // number of goroutines in Wait
 	hasMore           atomic.Bool   // current has items left
 	replaced          atomic.Uint64 // see Replaced
+	typeNames         typeNameSearch
 
 	mu          sync.Mutex // guards the following block of fields
 	queue       []batch

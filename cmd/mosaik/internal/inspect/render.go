@@ -308,7 +308,7 @@ func Streams(n status.Network) string {
 			if end.Producer {
 				what = "the producer on "
 			}
-			for _, reason := range append(slices.DeleteFunc([]string{end.Reason}, func(s string) bool { return s == "" }), end.Refused...) {
+			for _, reason := range append(slices.DeleteFunc([]string{end.Reason, end.Note}, func(s string) bool { return s == "" }), end.Refused...) {
 				notes = append(notes, what+label(n.Nodes, end.Node)+": "+reason)
 			}
 		}
