@@ -2,6 +2,8 @@ package groups
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -36,6 +38,10 @@ type Key struct {
 
 	// derived is set in the keys from Derive, whose groups usually have the same name.
 	derived bool
+
+	// invalidLabel is a label of Derive that normalization would change, or empty. Every key that is built from such a key
+	// inherits it, so that Join cannot miss the data that v0.15 has stored under the normalized label.
+	invalidLabel string
 }
 
 // RandomKey returns a new random key.
@@ -52,6 +58,7 @@ func (k Key) Formerly(old Key) Key {
 	if k.IsZero() {
 		return k
 	}
+	k.invalidLabel = cmp.Or(k.invalidLabel, old.invalidLabel)
 	for _, secret := range append([]id.ID{old.origin()}, old.formerSecrets()...) {
 		if !secret.IsZero() && secret != k.origin() && !slices.Contains(k.formerSecrets(), secret) {
 			k.former += string(secret[:])
@@ -63,7 +70,7 @@ func (k Key) Formerly(old Key) Key {
 // FormerlyUnnormalized is like [Key.Formerly] for an old key that was derived from the same name without normalization.
 // Without normalization, different spellings of a name identify different groups. If a node's store contains the group
 // of old and also the group of k or of another spelling, [Join] keeps the groups separate and uses old for this one.
-// [KeyFrom], [OpenKey] and [Key.Derive] call FormerlyUnnormalized for the strings that they normalize.
+// [KeyFrom] and [OpenKey] call FormerlyUnnormalized for the strings that they normalize.
 func (k Key) FormerlyUnnormalized(old Key) Key {
 	if unnormalized := cmp.Or(old.unnormalized, old.origin()); !k.IsZero() && !unnormalized.IsZero() && unnormalized != k.origin() {
 		k.unnormalized = unnormalized
@@ -96,7 +103,10 @@ func (k Key) Changed(next Key) Key {
 	if k.IsZero() || next.IsZero() {
 		return Key{}
 	}
-	return Key{secret: next.secret, root: k.origin(), former: k.former, unnormalized: k.unnormalized, derived: k.derived}
+	return Key{
+		secret: next.secret, root: k.origin(), former: k.former, unnormalized: k.unnormalized, derived: k.derived,
+		invalidLabel: cmp.Or(k.invalidLabel, next.invalidLabel),
+	}
 }
 
 // isChanging reports whether k accepts two secrets, see [Key.Changing].
@@ -189,26 +199,52 @@ func keyFrom(secret string) Key {
 // The same key and label yield the same subkey on every node, at the cost of one hash. A subkey reveals neither k nor
 // the subkeys of other labels, so a node can be given only the keys of the groups that it may join. Labels need not be
 // secret. If k is the zero value, so is the result.
+//
+// Different labels never give the same group. [Join] rejects the subkey, and any key that is built from it, if the label
+// is not normalized text as docs/reference/network.md defines it, for example if it ends with white space or a zero byte.
+// Use [Key.DeriveBytes] for binary ids.
 func (k Key) Derive(label string) Key {
+	subkey := k.DeriveBytes([]byte(label))
+	if !subkey.IsZero() && input.Text(label) != label {
+		subkey.invalidLabel = cmp.Or(k.invalidLabel, label)
+	}
+	return subkey
+}
+
+// DeriveBytes is like [Key.Derive], but accepts any bytes as the label, such as a binary id. Both methods return the same
+// subkey for a label that Derive accepts.
+func (k Key) DeriveBytes(label []byte) Key {
 	if k.IsZero() {
 		return k
 	}
-	clean := input.Text(label)
-	derived := k.derive(clean)
-	derived.derived = true
-	for _, before := range append([]Key{k}, k.Former()...) {
-		derived = derived.Formerly(before.derive(clean))
-		derived = derived.Formerly(before.derive(label)) // a store may have the group under the unnormalized label
+	subkey := k.derive(label)
+	subkey.derived, subkey.invalidLabel = true, k.invalidLabel
+	for _, before := range k.Former() {
+		subkey = subkey.Formerly(before.derive(label))
 	}
-	return derived.FormerlyUnnormalized(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
+	return subkey.FormerlyUnnormalized(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
 }
 
-func (k Key) derive(label string) Key {
+// validate returns an error if Join must reject k.
+func (k Key) validate() error {
+	switch {
+	case k.IsZero():
+		return errors.New("the key is the zero value")
+	case k.invalidLabel != "":
+		return fmt.Errorf("the label %+q of Key.Derive is not normalized, so it could name the group of another label; "+
+			"Derive(%+q) opens the existing data of that group, and DeriveBytes gives each binary id its own group",
+			k.invalidLabel, input.Text(k.invalidLabel))
+	default:
+		return nil
+	}
+}
+
+func (k Key) derive(label []byte) Key {
 	deriveSecret := func(secret id.ID) id.ID {
 		if secret.IsZero() {
 			return secret
 		}
-		return secret.Derive([]byte("groups.Key.Derive v1"), []byte(label))
+		return secret.Derive([]byte("groups.Key.Derive v1"), label)
 	}
 	return Key{secret: deriveSecret(k.secret), root: deriveSecret(k.root), alternate: deriveSecret(k.alternate)}
 }

@@ -33,18 +33,19 @@ func TestDeriveKey(t *testing.T) {
 	}
 }
 
-// Secrets, labels and names are normalized. The key that v0.2 derived from the unnormalized string is a former key, so
-// that its stores still open. The expected fingerprints come from v0.2.
+// Secrets and names are normalized. The key that v0.2 derived from the unnormalized string is a former key, so that its
+// stores still open. For a label, DeriveBytes gives that key. The expected fingerprints come from v0.2.
 func TestKeyNormalization(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	secret := groups.KeyFrom("a long secret")
+	padded := groups.KeyFrom("a long secret\n")
 	for _, c := range []struct {
 		got, want groups.Key
 		former    string
 	}{
-		{groups.KeyFrom("a long secret\n"), secret, "key 18f4a219f4"},
-		{groups.KeyFrom("a long secret\n").Derive("cafe\u0301"), secret.Derive("café"), "key ac7f44ea0d"},
+		{padded, secret, "key 18f4a219f4"},
+		{padded.Derive("café").FormerlyUnnormalized(padded.DeriveBytes([]byte("cafe\u0301"))), secret.Derive("café"), "key ac7f44ea0d"},
 		{groups.OpenKey("orders\r\n"), groups.OpenKey("orders"), "key 09fcf970cc"},
 	} {
 		if c.got.String() != c.want.String() || len(c.want.Former()) != 0 {
@@ -56,8 +57,8 @@ func TestKeyNormalization(t *testing.T) {
 	}
 	old := groups.RandomKey()
 	for _, label := range []string{"orders", "orders\n"} {
-		now := groups.RandomKey().Formerly(old).Derive("orders\n")
-		if !slices.ContainsFunc(now.Former(), func(k groups.Key) bool { return k.String() == old.Derive(label).String() }) {
+		now := groups.RandomKey().Formerly(old).DeriveBytes([]byte(label))
+		if !slices.ContainsFunc(now.Former(), func(k groups.Key) bool { return k.String() == old.DeriveBytes([]byte(label)).String() }) {
 			t.Errorf("the old subkey for %q is not a former key", label)
 		}
 	}
