@@ -21,6 +21,8 @@ type convertingCoder struct {
 	coder    // creates values
 	toJSON   func(v any) ([]byte, error)
 	fromJSON func(text []byte, v any) error
+	// renameKeys gives the map keys of a stored value the names that toJSON writes. It is nil unless standard is set.
+	renameKeys func(stored string) string
 	// standard is set for the conversion of encoding/json, and hasMethods if that calls methods of the type.
 	standard, hasMethods bool
 	// omittable lists the members that toJSON omits if they are zero.
@@ -37,7 +39,8 @@ func (t *Types) standardCoder() (convertingCoder, error) {
 	if err != nil {
 		return convertingCoder{}, err
 	}
-	standard := convertingCoder{coder: t.own, toJSON: c.Marshal, fromJSON: c.Unmarshal, standard: true, hasMethods: c.HasMethods, omittable: c.Omittable}
+	standard := convertingCoder{coder: t.own, toJSON: c.Marshal, fromJSON: c.Unmarshal, renameKeys: c.RenameKeys,
+		standard: true, hasMethods: c.HasMethods, omittable: c.Omittable}
 	if c.Plain && t.ownErr == nil {
 		standard.goType = replica.TypeString(t.own.description())
 	}

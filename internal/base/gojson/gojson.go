@@ -7,6 +7,11 @@
 //   - It returns an error where encoding/json would silently lose data: for an unexported field that no tag excludes, for two
 //     fields with one name, for fields beside an embedded type with JSON methods, for invalid UTF-8, for an array of another
 //     length, and for a top-level object that has none of the fields of a struct that always writes one.
+//   - A value in an interface is written without regard to mosaik tags and binary methods. Its unexported fields must be zero or
+//     excluded, and a struct with only such fields is rejected, as most errors are.
+//   - The methods of a pointer also convert a value that is not addressable.
+//   - A map key may also have the name that its JSON or text methods give it. It is written with that name if the name of
+//     encoding/json would not be read back as the same key.
 package gojson
 
 import (
@@ -45,6 +50,8 @@ type Converter struct {
 	options json.Options
 	// object is the struct that the type is or points to, or nil if an object need not have any of its fields.
 	object reflect.Type
+	// hasAmbiguousKeys is set if hasTwoNames holds for the keys of a map in the type.
+	hasAmbiguousKeys bool
 }
 
 var converters sync.Map // reflect.Type -> *Converter
@@ -58,15 +65,22 @@ func For(t reflect.Type) (*Converter, error) {
 	if err := s.visit(t, t.String()); err != nil {
 		return nil, err
 	}
-	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, Omittable: s.omittable, options: standard}
+	c := &Converter{Plain: !s.differs && !s.hasMethods, HasMethods: s.hasMethods, Omittable: s.omittable, options: standard,
+		hasAmbiguousKeys: s.hasAmbiguousKeys}
+	if s.hasInterface {
+		c.options = withWriter(c.options, json.JoinMarshalers(json.MarshalToFunc(writePlain), json.MarshalToFunc(rejectLoss)))
+		c.options = withReader(c.options, json.UnmarshalFromFunc(readNumber))
+	}
+	if s.hasInterface || s.hasAmbiguousKeys {
+		c.options = withWriter(c.options, json.MarshalToFunc(writeKey))
+	}
+	if s.hasAmbiguousKeys {
+		c.options = withReader(c.options, json.UnmarshalFromFunc(readKey))
+	}
 	b := standIns{built: map[reflect.Type]reflect.Type{}, hooked: map[reflect.Type]reflect.Type{}}
 	c.standIn = b.of(t)
 	if len(b.hooked) > 0 {
-		c.options = json.JoinOptions(standard, b.hooks())
-	}
-	if s.hasInterface {
-		hooks, _ := json.GetOption(c.options, json.WithUnmarshalers)
-		c.options = json.JoinOptions(c.options, json.WithUnmarshalers(json.JoinUnmarshalers(json.UnmarshalFromFunc(readNumber), hooks)))
+		c.options = b.withHooks(c.options)
 	}
 	if object := pointee(t); object.Kind() == reflect.Struct && !ConvertsItself(object) && !isBinary(object) {
 		c.object = object
@@ -76,6 +90,30 @@ func For(t reflect.Type) (*Converter, error) {
 	}
 	converters.Store(t, c)
 	return c, nil
+}
+
+// withWriter adds a hook to options, which runs before their other hooks.
+func withWriter(options json.Options, hook *json.Marshalers) json.Options {
+	others, _ := json.GetOption(options, json.WithMarshalers)
+	return json.JoinOptions(options, json.WithMarshalers(json.JoinMarshalers(hook, others)))
+}
+
+// withReader is like withWriter for a hook of Unmarshal.
+func withReader(options json.Options, hook *json.Unmarshalers) json.Options {
+	others, _ := json.GetOption(options, json.WithUnmarshalers)
+	return json.JoinOptions(options, json.WithUnmarshalers(json.JoinUnmarshalers(hook, others)))
+}
+
+// MarshalAny returns the JSON that a field of the type any has if it holds v.
+func MarshalAny(v any) ([]byte, error) {
+	if isPlain(v, maxPlainDepth) {
+		return json.Marshal(v, standard)
+	}
+	c, err := For(reflect.TypeFor[any]())
+	if err != nil {
+		return nil, err
+	}
+	return c.Marshal(&v)
 }
 
 // CheckStandard returns an error if encoding/json itself would omit an unexported field of the type t.

@@ -54,7 +54,11 @@ func pointee(t reflect.Type) reflect.Type {
 
 // ConvertsItself reports whether t has JSON methods or text methods.
 func ConvertsItself(t reflect.Type) bool {
-	return marshalsItself(t) || implements[json.Unmarshaler](t) || implements[json.UnmarshalerFrom](t) || implements[encoding.TextUnmarshaler](t)
+	return marshalsItself(t) || hasJSONMethods(t) || implements[encoding.TextUnmarshaler](t)
+}
+
+func hasJSONMethods(t reflect.Type) bool {
+	return implements[json.Marshaler](t) || implements[json.MarshalerTo](t) || implements[json.Unmarshaler](t) || implements[json.UnmarshalerFrom](t)
 }
 
 func marshalsItself(t reflect.Type) bool {

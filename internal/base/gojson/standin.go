@@ -104,8 +104,8 @@ func (b *standIns) buildStruct(t reflect.Type, outer []reflect.Type) reflect.Typ
 	return reflect.StructOf(fields)
 }
 
-// hooks returns the options that convert the hooked types. They slow down the conversion of every value.
-func (b *standIns) hooks() json.Options {
+// withHooks adds the hooks that convert the hooked types to options. They slow down the conversion of every value.
+func (b *standIns) withHooks(options json.Options) json.Options {
 	marshal := func(e *jsontext.Encoder, v any) error {
 		switch standIn, ok := b.hooked[reflect.TypeOf(v)]; {
 		case !ok:
@@ -132,7 +132,7 @@ func (b *standIns) hooks() json.Options {
 		}
 		return v.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
 	}
-	return json.JoinOptions(json.WithMarshalers(json.MarshalToFunc(marshal)), json.WithUnmarshalers(json.UnmarshalFromFunc(unmarshal)))
+	return withReader(withWriter(options, json.MarshalToFunc(marshal)), json.UnmarshalFromFunc(unmarshal))
 }
 
 // marshalBinary returns the binary form of a value for which isBinary holds.

@@ -19,8 +19,8 @@ type survey struct {
 	// ignoresBinary is set if binary methods have no effect, as in encoding/json.
 	ignoresBinary bool
 	// For builds the Converter from these results.
-	differs, hasMethods, hasInterface bool
-	omittable                         []string
+	differs, hasMethods, hasInterface, hasAmbiguousKeys bool
+	omittable                                           []string
 }
 
 // visit examines the type t, which occurs at path.
@@ -39,6 +39,7 @@ func (s *survey) visit(t reflect.Type, path string) error {
 		return s.visitStruct(t, path)
 	case k == reflect.Map:
 		s.differs = s.differs || t.Key().Kind() != reflect.String
+		s.hasAmbiguousKeys = s.hasAmbiguousKeys || hasTwoNames(t.Key())
 		return s.visit(t.Elem(), path)
 	case k == reflect.Pointer || k == reflect.Slice || k == reflect.Array:
 		s.differs = s.differs || k == reflect.Array || t.Elem().Kind() == reflect.Int8 || (k == reflect.Pointer && t.Elem().Kind() == k)
@@ -58,15 +59,20 @@ func (s *survey) visitMethods(t reflect.Type, path string) error {
 	if err := checkTagsAgree(t, path, map[reflect.Type]bool{}); err != nil || t.Kind() != reflect.Struct {
 		return err
 	}
+	if err := checkPromotedMethods(t, path); err != nil || marshalsItself(t) {
+		return err
+	}
+	return s.visitStruct(t, path)
+}
+
+// checkPromotedMethods returns an error if the struct t has the methods of an embedded field, which omit its other fields.
+func checkPromotedMethods(t reflect.Type, path string) error {
 	for f := range t.Fields() {
 		// Package reflect does not tell a promoted method from one that the struct declares, which would write the other fields too.
 		mayOmitOthers := f.Anonymous && hasOtherMembers(t, f) && ConvertsItself(pointee(f.Type))
 		if mayOmitOthers && (!marshalsItself(t) || zeroJSON(t) == zeroJSON(pointee(f.Type))) {
 			return fmt.Errorf("%s has the JSON methods of its embedded %v, which omit the other fields; give that field a name", path, f.Type)
 		}
-	}
-	if !marshalsItself(t) {
-		return s.visitStruct(t, path)
 	}
 	return nil
 }
