@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 )
@@ -62,7 +63,7 @@ func (e *external) appendValue(dst []byte, v any) ([]byte, error) {
 }
 
 func (e *external) decodeValue(src []byte, v any) error {
-	switch err := e.decode(src, v); {
+	switch err := cmp.Or(e.decode(src, v), e.leaf.root.checkKnown(src)); {
 	case err == nil:
 		return nil
 	case e.leaf.root.strict:

@@ -158,7 +158,7 @@ func (m *MessageMerger) split(s *shape, value []byte) element {
 		before := cap(rest) - cap(field) // both are parts of value
 		known, rest = append(known, rest[:before]...), rest[before+len(field):]
 		if normal, err := canonicalMessage(s, encoded); err == nil {
-			encoded = m.messages[s.name].strip(normal, &unknown)
+			encoded = m.messages[s.name].strip(normal, &unknown, maxMessageDepth)
 		}
 		known = append(appendUvarint(known, uint64(len(encoded))), encoded...)
 	})

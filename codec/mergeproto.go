@@ -25,6 +25,7 @@ type wireField struct {
 // wireFields returns the fields of an encoded message. It stops at a malformed field.
 func (m *message) wireFields(encoded []byte) iter.Seq[wireField] {
 	return func(yield func(wireField) bool) {
+		packed := m.packedType(encoded)
 		for len(encoded) > 0 {
 			n, wireType, size := protowire.ConsumeField(encoded)
 			if size < 0 {
@@ -35,6 +36,9 @@ func (m *message) wireFields(encoded []byte) iter.Seq[wireField] {
 			switch _, _, tagSize := protowire.ConsumeTag(encoded); wireType {
 			case protowire.BytesType:
 				f.payload, _ = protowire.ConsumeBytes(encoded[tagSize:])
+				if packed != nil && n == anyValue {
+					f.of = packed
+				}
 			case protowire.StartGroupType:
 				f.payload, _ = protowire.ConsumeGroup(n, encoded[tagSize:])
 			default:
@@ -97,13 +101,16 @@ func (m *message) preferKnown(encoded []byte, depth int) {
 }
 
 // strip returns a canonical message without its unknown fields, which it appends to *unknown.
-func (m *message) strip(encoded []byte, unknown *[]byte) (known []byte) {
+func (m *message) strip(encoded []byte, unknown *[]byte, depth int) (known []byte) {
 	for f := range m.wireFields(encoded) {
 		switch {
 		case !f.known:
 			*unknown = append(*unknown, f.raw...)
-		case f.of != nil:
-			known = f.appendWith(known, f.of.strip(f.payload, unknown))
+		case f.of != nil && depth > 0:
+			// An Any omits an empty value, so it must not make a difference whether that value has had unknown fields.
+			if nested := f.of.strip(f.payload, unknown, depth-1); len(nested) > 0 || m.name != anyName {
+				known = f.appendWith(known, nested)
+			}
 		default:
 			known = append(known, f.raw...)
 		}
@@ -115,6 +122,12 @@ func (m *message) strip(encoded []byte, unknown *[]byte) (known []byte) {
 func (m *message) merge(value, old []byte) (out []byte, _ error) {
 	if m.unknownField(old, maxMessageDepth) == "" {
 		return value, nil
+	}
+	if packed := m.packedType(old); packed != nil {
+		if m.packedType(value) != packed { // as for another member of a union
+			return value, nil
+		}
+		value = withAnyValue(value)
 	}
 	written, stored := m.nestedMessages(value), m.nestedMessages(old)
 	var carried []byte
@@ -188,7 +201,7 @@ func (m *message) mergeNested(f *wireField, written, stored [][]byte) (_ [][]byt
 func (m *message) elements(all [][]byte) (elements []element) {
 	for _, encoded := range all {
 		var unknown []byte
-		known := m.strip(encoded, &unknown)
+		known := m.strip(encoded, &unknown, maxMessageDepth)
 		elements = append(elements, element{encoded, string(known), string(unknown)})
 	}
 	return elements

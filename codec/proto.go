@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -73,6 +74,11 @@ func appendMessage(dst []byte, v any) ([]byte, error) {
 		return dst, errNil
 	}
 	return marshalProto.MarshalAppend(dst, m)
+}
+
+// decodeProto decodes a message with the shape s.
+func (s *shape) decodeProto(src []byte, m proto.Message) error {
+	return s.decodeError(cmp.Or(unmarshalProto.Unmarshal(src, m), s.checkKnown(src)))
 }
 
 // decodeMessage decodes a new message and stores it in the message pointer that v points to.

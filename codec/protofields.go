@@ -18,6 +18,10 @@ import (
 type message struct {
 	name   string
 	fields map[protowire.Number]messageField
+	// all holds the messages of the same version that belong to one type, by name.
+	all map[string]*message
+	// isLinked is set if the version is this program's, and not parsed from a description.
+	isLinked bool
 }
 
 // messageField is a field of a protobuf message.
@@ -50,7 +54,7 @@ func messageOf(d protoreflect.MessageDescriptor, all map[string]*message) *messa
 	if m := all[name]; m != nil {
 		return m
 	}
-	m := &message{name: name, fields: map[protowire.Number]messageField{}}
+	m := &message{name: name, fields: map[protowire.Number]messageField{}, all: all, isLinked: true}
 	all[name] = m
 	var fields []protoreflect.FieldDescriptor
 	for i := range d.Fields().Len() {
@@ -65,6 +69,9 @@ func messageOf(d protoreflect.MessageDescriptor, all map[string]*message) *messa
 		f.inOneof = d.ContainingOneof() != nil && !d.ContainingOneof().IsSynthetic()
 		if d.Message() != nil {
 			f.of = messageOf(d.Message(), all)
+		}
+		if name == anyName || d.Kind() == protoreflect.GroupKind {
+			all[nestingMark] = &message{name: nestingMark}
 		}
 		if d.IsMap() {
 			f.count = messageMap
@@ -98,7 +105,7 @@ func parseMessages(text string) (map[string]*message, error) {
 	all := map[string]*message{}
 	named := func(name string) *message {
 		if all[name] == nil {
-			all[name] = &message{name: name, fields: map[protowire.Number]messageField{}}
+			all[name] = &message{name: name, fields: map[protowire.Number]messageField{}, all: all}
 		}
 		return all[name]
 	}
@@ -137,6 +144,11 @@ func (m *message) missing(written *message, seen map[[2]*message]bool) string {
 		return ""
 	}
 	seen[[2]*message{m, written}] = true
+	for own, packed := range m.packable(written) {
+		if field := own.missing(packed, seen); field != "" {
+			return field
+		}
+	}
 	for _, n := range slices.Sorted(maps.Keys(written.fields)) {
 		own, ok := m.fields[n]
 		if !ok {
@@ -153,6 +165,18 @@ func (m *message) missing(written *message, seen map[[2]*message]bool) string {
 
 // check returns an ErrLoss if the encoded message sets a field that m lacks. written supplies the name of that field, and may be nil.
 func (m *message) check(encoded []byte, written *message, depth int) error {
+	if err := m.checkPrefixed(encoded, written, depth); err != nil || !written.checksNesting() {
+		return err
+	}
+	if field := m.unknownField(encoded, protowire.DefaultRecursionLimit); field != "" {
+		return fmt.Errorf("%w: %s is set, and the reader has no such field", ErrLoss, field)
+	}
+	return nil
+}
+
+// checkPrefixed is check without delimited and packed messages. It decides which commands of a stored log are skipped, so its results
+// must never change.
+func (m *message) checkPrefixed(encoded []byte, written *message, depth int) error {
 	if depth == 0 {
 		return errDepth
 	}
@@ -171,7 +195,7 @@ func (m *message) check(encoded []byte, written *message, depth int) error {
 		if f.of != nil && wireType == protowire.BytesType {
 			_, _, tagSize := protowire.ConsumeTag(encoded)
 			nested, _ := protowire.ConsumeBytes(encoded[tagSize:])
-			if err := f.of.check(nested, written.fields[n].of, depth-1); err != nil {
+			if err := f.of.checkPrefixed(nested, written.fields[n].of, depth-1); err != nil {
 				return err
 			}
 		}
