@@ -236,7 +236,7 @@ func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {
 		if err != nil {
 			return err
 		}
-		return s.shape.decodeError(unmarshalProto.Unmarshal(raw, reflect.NewAt(s.shape.typ, p).Interface().(proto.Message)))
+		return s.shape.decodeProto(raw, reflect.NewAt(s.shape.typ, p).Interface().(proto.Message))
 	case kCast:
 		return r.readCast(s.shape, p)
 	case kSkip:
