@@ -22,12 +22,14 @@ import (
 // A handle whose values contain protobuf messages reads each value that it overwrites, copies the fields that it does not know, and
 // writes on the condition that the value is unchanged; see decision 60.
 //
-// After a conflict, the command takes a turn. Writes that bypass the wait queue can still starve it, its conditions can make it too
-// large, and they can fail when a merge proposes it again. In these cases, the handle keeps only the conditions of the values in which
-// a linearizable read has found unknown fields.
+// After a conflict, the command takes a turn. Writes that bypass the wait queue can still starve it, and the values in its conditions can
+// make it too large. In these cases it depends on the whole collection instead, and the members delay their other writes for it.
+//
+// A condition would also fail if a merge proposes the command again. Under such a merge policy, the handle therefore has conditions
+// only for the values in which a linearizable read has found unknown fields.
 
 const (
-	// maxOverwriteConflicts is the number of conflicts after which a command omits conditions.
+	// maxOverwriteConflicts is the number of conflicts after which a command depends on the whole collection.
 	maxOverwriteConflicts = 4
 	// policyLifetime is how long a handle caches the merge policy, which can change at run time.
 	policyLifetime = time.Minute
@@ -35,8 +37,8 @@ const (
 	maxOverwriteReads = 64
 )
 
-var errOverwriteTooLarge = fmt.Errorf("collections: %w, including the stored values if they have protobuf fields that this program lacks; "+
-	"write fewer values at once, or upgrade this program", groups.ErrTooLarge)
+var errOverwriteTooLarge = fmt.Errorf("collections: %w, including the stored values with protobuf messages that it replaces; "+
+	"write fewer values at once, or delete the stored ones first", groups.ErrTooLarge)
 
 // Overwrites reports whether an operation may replace the value of its row.
 func Overwrites(op *replica.Op) bool {
@@ -120,19 +122,19 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 		return executeTracked(ctx, c, cmd)
 	}
 	var err error
-	if w.omitsConditions, err = c.mergePolicy.reproposes(ctx, c.Backend); err != nil {
+	if w.isReproposed, err = c.mergePolicy.reproposes(ctx, c.Backend); err != nil {
 		return new(exchange.Reply), 0, err
 	}
 	defer w.endTurn()
-	for stale, conflicts := !w.omitsConditions, 0; ; stale = false {
-		w.omitsConditions = w.omitsConditions || conflicts >= maxOverwriteConflicts
+	for stale, conflicts := !w.isReproposed, 0; ; stale = false {
+		w.prefersOneCondition = w.prefersOneCondition || conflicts >= maxOverwriteConflicts
 		if err := w.awaitAttempt(ctx, stale); err != nil {
 			return new(exchange.Reply), 0, fault.AsNotApplied(err)
 		}
 		err := w.build(ctx, stale)
 		isLoss := errors.Is(err, fault.ErrTypeMismatch)
 		switch {
-		case stale && (isLoss || w.lacksCondition):
+		case stale && isLoss:
 			continue
 		case isLoss:
 			return c.RecordedOr(ctx, cmd.Identity, err)
@@ -142,8 +144,8 @@ func (c *Collection) executeOverwrite(ctx context.Context, cmd replica.Command) 
 			res, version, err = w.send(ctx)
 		}
 		switch {
-		case errors.Is(err, groups.ErrTooLarge) && !w.omitsConditions:
-			w.omitsConditions = true
+		case errors.Is(err, groups.ErrTooLarge) && !w.prefersOneCondition:
+			w.prefersOneCondition = true
 		case err != nil:
 			return res, version, err
 		case w.isConflict(res) && cmd.Identity.IsCallerSlot(): // the slot has recorded the conflict
@@ -186,15 +188,16 @@ type overwrite struct {
 	given replica.Command
 	// targets is the result of blindWrites.
 	targets []int
-	// omitsConditions is set once only the rows with unknown fields get a condition.
-	omitsConditions bool
+	// isReproposed is set if a merge may propose the command again, so that only the rows with unknown fields get a condition.
+	isReproposed bool
+	// prefersOneCondition is set once a condition on the whole collection replaces those on rows, where that is possible.
+	prefersOneCondition bool
 	// isContended is set once the command needs a turn. isQueued is set while that turn may be in the wait queue.
 	isContended, isQueued bool
 	turn                  uint64
 
-	// merged is the command that build has made. lacksCondition is set if one of its targets has no condition.
-	merged         replica.Command
-	lacksCondition bool
+	// merged is the command that build has made.
+	merged replica.Command
 }
 
 // awaitAttempt waits for the command's turn and, unless stale is set, until the local replica has all committed writes.
@@ -252,7 +255,7 @@ func (w *overwrite) recordFailure(ctx context.Context, failed *exchange.Reply) (
 
 // build reads the targets, and merges the command with them.
 func (w *overwrite) build(ctx context.Context, stale bool) error {
-	w.merged, w.lacksCondition = w.given, false
+	w.merged = w.given
 	w.merged.Do, w.merged.If = slices.Clone(w.given.Do), slices.Clip(w.given.If)
 	size := 0
 	for chunk := range slices.Chunk(w.targets, maxOverwriteReads) {
@@ -265,7 +268,11 @@ func (w *overwrite) build(ctx context.Context, stale bool) error {
 			if op.Value, err = w.Types.Preserve(x.Type, x.Row.Value.Data, op.Value); err != nil {
 				return err
 			}
-			size += op.Size() + w.addCondition(op, x)
+			added, err := w.addCondition(op, x)
+			if err != nil {
+				return err
+			}
+			size += op.Size() + added
 			if size > groups.MaxCallBytes {
 				return errOverwriteTooLarge
 			}
@@ -298,21 +305,40 @@ func (w *overwrite) read(ctx context.Context, targets []int, stale bool) ([]exch
 }
 
 // addCondition makes the merged command depend on the row of an operation, and returns the size of that condition in bytes.
-func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int) {
-	check := replica.Check{Key: op.Key}
-	switch {
-	case w.omitsConditions && w.Types.UnknownField(x.Type, x.Row.Value.Data) == "":
-	case op.Act == replica.Replace: // the elements of a list have no keys to check
-		w.merged.Since, w.merged.History, w.merged.V3 = x.Since, x.History, true
-		w.isContended = w.isContended || x.Contended
-		return 0
-	case expectRow(w.Types, &check, x.Result()) == nil: // no check matches a value that the handle cannot hold
-		w.merged.If = append(w.merged.If, check)
-		w.isContended = w.isContended || (x.Contended && len(w.targets) == 1) // a waiting batch would make all rows contended
-		return len(op.Key) + len(x.Row.Value.Data)
+func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int, err error) {
+	if w.isReproposed && w.Types.UnknownField(x.Type, x.Row.Value.Data) == "" {
+		return 0, nil
 	}
-	w.lacksCondition = true
-	return 0
+	check := replica.Check{Key: op.Key}
+	needsAll := op.Act == replica.Replace || (w.prefersOneCondition && w.mayDependOnAll(x)) // the elements of a list have no keys
+	if !needsAll {
+		err = expectRow(w.Types, &check, x.Result()) // no check matches a value that the handle cannot hold
+	}
+	switch {
+	case needsAll, err != nil && w.mayDependOnAll(x):
+		w.dependOnAll(x)
+		return 0, nil
+	case err != nil:
+		return 0, fault.FieldLoss(fmt.Errorf("the command replaces a job that this program cannot read; delete that job first: %w", err))
+	}
+	w.merged.If = append(w.merged.If, check)
+	w.isContended = w.isContended || (x.Contended && len(w.targets) == 1) // a waiting batch would make all rows contended
+	return len(op.Key) + len(x.Row.Value.Data), nil
+}
+
+// mayDependOnAll reports whether the command may have a condition on the whole collection. A queue takes such a command for a
+// transaction, and checks neither its capacity nor a claim, so the command must only replace one job that counts toward the capacity.
+func (w *overwrite) mayDependOnAll(x *exchange.ReadRow) bool {
+	return w.Kind.Rows != replica.KindQueue || (len(w.given.Do) == 1 && x.Found && x.Row.Job.State != replica.JobFailed)
+}
+
+// dependOnAll makes the merged command require that the collection has not changed since a read.
+func (w *overwrite) dependOnAll(x *exchange.ReadRow) {
+	since := cmp.Or(x.Since, uint64(x.Version), 1) // only the read of a list reports Since and History
+	if w.merged.Since == 0 || since < w.merged.Since {
+		w.merged.Since, w.merged.History, w.merged.V3 = since, x.History, true
+	}
+	w.isContended = w.isContended || x.Contended
 }
 
 // isConflict reports whether the merged command has failed because of a condition that build has added.

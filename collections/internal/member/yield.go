@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// Some pops and replacements must decode their element first, on the condition that the list or the queue does not change at all.
+// Some pops and replacements must decode their element first, on the condition that the collection does not change at all.
 // Writes without a turn bypass the wait queue, and would starve them. Once such a write has defeated one of them, each member therefore
 // delays its writes until that caller has left the wait queue.
 
@@ -24,13 +24,15 @@ type starvedWaiter struct {
 
 // noteStarved records the caller of an applied command with a turn, if writes must yield to it.
 func (m *stateMachine) noteStarved(c *replica.Command, res *replica.Result) {
-	if res.Problem != replica.VersionConflict || len(c.Do) != 1 {
+	if res.Problem != replica.VersionConflict {
 		return
 	}
 	// These conditions exclude most transactions, whose functions may be slow.
-	isPop := c.Identity != nil && c.StartsWith(replica.Remove, replica.PopMin, replica.PopMax)
-	isReplace := c.StartsWith(replica.Replace) && coding.HasOpaque(m.data.Schema().Types...)
-	if last := m.instance.starved.Load(); (isPop || isReplace) && (last == nil || last.turn != c.Turn) {
+	isPop := len(c.Do) == 1 && c.Identity != nil && c.StartsWith(replica.Remove, replica.PopMin, replica.PopMax)
+	isReplace := len(c.Do) == 1 && c.StartsWith(replica.Replace)
+	isOverwrite := c.History == 0 && len(c.Do) > 0 // a transaction has a History
+	yields := isPop || ((isReplace || isOverwrite) && coding.HasOpaque(m.data.Schema().Types...))
+	if last := m.instance.starved.Load(); yields && (last == nil || last.turn != c.Turn) {
 		m.instance.starved.Store(&starvedWaiter{c.Turn, time.Now().Add(maxYield)})
 	}
 }
