@@ -55,6 +55,8 @@ type config struct {
 	strict bool
 	// marksRawJSON is set by MarkRawJSON.
 	marksRawJSON bool
+	// readsBinaryUUIDs is set for data that was stored with the binary methods of another uuid.UUID; see binaryUUID.
+	readsBinaryUUIDs bool
 	// unregistered holds the types whose registered codecs are ignored.
 	unregistered map[reflect.Type]bool
 }
@@ -178,7 +180,7 @@ func Must[T any](c Codec[T], err error) Codec[T] {
 }
 
 func programFor(t reflect.Type, cfg config) (*program, error) {
-	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key && !cfg.strict && len(cfg.unregistered) == 0
+	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key && !cfg.strict && len(cfg.unregistered) == 0 && !cfg.readsBinaryUUIDs
 	key := programKey{t, cfg.marksRawJSON}
 	if cacheable {
 		if p, ok := programCache.Load(key); ok {

@@ -13,6 +13,8 @@ import (
 //
 // If the description describes T without the markers of [MarkRawJSON], the result omits them too.
 //
+// If the data has the binary methods of a type such as google/uuid's where T has Go's uuid.UUID, the result keeps that encoding.
+//
 // In all other cases Former returns c, also if the types are incompatible.
 func Former[T any](c Codec[T], description string) Codec[T] {
 	own := programOf(c)
@@ -38,6 +40,9 @@ func Former[T any](c Codec[T], description string) Codec[T] {
 	if !ok {
 		return c
 	}
+	if len(programOf(former).cfg.unregistered) == 0 { // both encodings of a UUID hold all values
+		return former
+	}
 	return formerCodec[T]{former, c}
 }
 
@@ -47,6 +52,10 @@ func formerProgram(own *program, description string, compile func(config) *progr
 	for p := own; p != nil; {
 		_, _, err := resolveShapes(description, p.root)
 		mismatch, ok := errors.AsType[*codecMismatchError](err)
+		if cfg, mayHelp := p.cfg.withBinaryUUIDs(description); err != nil && !ok && mayHelp {
+			p = compile(cfg)
+			continue
+		}
 		if !ok {
 			return p, err == nil && p != own
 		}

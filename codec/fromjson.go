@@ -105,6 +105,10 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 		return err
 	case kRaw, kArray:
 		if s.kind == kRaw && v.IsString() && !fj.lenient {
+			if raw, ok := exportedUUID(s, v.Text()); ok {
+				fj.out = append(fj.out, raw...)
+				return nil
+			}
 			form := fmt.Sprintf("%s, a list of %d numbers", s.goSyntax(), s.len)
 			return &FieldError{string(fj.path), &jsonvalue.OpaqueError{Type: "a byte array such as uuid.UUID", Form: form, Got: summarize(v)}}
 		}

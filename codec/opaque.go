@@ -30,6 +30,9 @@ func opaqueShape(s *shape, r *registration) *shape {
 	o := &opaque{typ: s.typ, registered: r}
 	o.zeros = sync.OnceValue(o.encodeZeros)
 	s.kind, s.name, s.opaque = kBinary, s.typ.String(), o
+	if r == binaryUUID {
+		return s // it has the description of the binary methods that it imitates
+	}
 	if r != nil {
 		s.name += " as " + r.name
 	} else if s.typ != urlType { // checkURL is exact

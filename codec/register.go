@@ -100,6 +100,9 @@ func (c config) registrationOf(t reflect.Type) *registration {
 	if c.unregistered[t] || t.PkgPath() == "" {
 		return nil
 	}
+	if c.readsBinaryUUIDs && t == uuidType {
+		return binaryUUID
+	}
 	entry, _ := registry.LoadOrStore(t, (*registration)(nil))
 	return entry.(*registration)
 }

@@ -307,6 +307,9 @@ func (r *resolver) recordLoss(path, format string, args ...any) {
 
 func (m match) mismatchError(path string) error {
 	err := fmt.Errorf("%s is written as %s and read as %s", subject(path), m.from.goSyntax(), m.to.goSyntax())
+	if m.mixesUUIDs() {
+		err = fmt.Errorf("%w; a program that has moved to Go's package uuid must call codec.RegisterUUID", err)
+	}
 	if o := m.to.opaque; o != nil && o.registered != nil {
 		return &codecMismatchError{err, o.typ}
 	}
