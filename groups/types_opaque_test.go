@@ -9,12 +9,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/prototest"
+	google "github.com/mosaik-go/mosaik/internal/testutil/uuid"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -79,6 +85,82 @@ func TestNewProtobufField(t *testing.T) {
 		net.Restart(1)
 		c.join(1, joinBidV1)
 		net.WaitFor("the old program to fail", func() bool { return errors.Is(c.gs[1].Status().Failed, groups.ErrSchemaMismatch) })
+	})
+}
+
+// payProgram returns a program whose commands nest a message, which has the amount and a fee of one for each character of the note.
+func payProgram[M proto.Message](nest func(amount int64, fee *int64) M) joinFunc {
+	return programOf(func(n int64, note string) M {
+		if note == "" {
+			return nest(n, nil)
+		}
+		return nest(n, new(int64(len(note))))
+	}, func(cmd M) string {
+		inner := cmd.ProtoReflect().New()
+		cmd.ProtoReflect().Range(func(_ protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+			if packed, ok := v.Message().Interface().(*anypb.Any); ok {
+				return packed.UnmarshalTo(inner.Interface()) == nil
+			}
+			inner = v.Message()
+			return true
+		})
+		fields, fee := inner.Descriptor().Fields(), int64(0)
+		if f := fields.ByName("fee"); f != nil {
+			fee = inner.Get(f).Int()
+		}
+		return fmt.Sprint(inner.Get(fields.ByName("amount")).Int(), " ", strings.Repeat("*", int(fee)))
+	})
+}
+
+// nestIn returns an empty message like inner, with inner in the given field.
+func nestIn[M proto.Message](field protoreflect.Name, inner M) M {
+	outer, nested := inner.ProtoReflect().New(), proto.Message(inner)
+	if field == "any" {
+		nested, _ = anypb.New(inner) // the message is valid
+	}
+	outer.Set(outer.Descriptor().Fields().ByName(field), protoreflect.ValueOfMessage(nested.ProtoReflect()))
+	return outer.Interface().(M)
+}
+
+// That also holds for a field in a message with the delimited encoding, or in an Any whose type the command has.
+func TestNewFieldInNestedMessage(t *testing.T) {
+	for _, field := range []protoreflect.Name{"nested", "delimited", "any"} {
+		older := payProgram(func(n int64, _ *int64) *prototest.PayV1 { return nestIn(field, &prototest.PayV1{Amount: &n}) })
+		newer := payProgram(func(n int64, fee *int64) *prototest.PayV2 {
+			return nestIn(field, &prototest.PayV2{Amount: &n, Fee: fee})
+		})
+		t.Run(string(field), func(t *testing.T) {
+			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+				c := newDurableGroup(t, net)
+				c.start(older, older, older)
+				c.pay(10, "")
+				c.crash()
+				c.start(newer, older, newer)
+				c.pay(20, "")
+				wantUnsupportedByMember(t, c.gs[2], 30, "*", "test.Pay", "runs an older program")
+				c.crash()
+				c.start(newer, newer, newer)
+				net.WaitFor("the new type", func() bool { return c.gs[2].takes(40, "**") })
+				c.pay(40, "**")
+			})
+		})
+	}
+}
+
+// The log of a group stays readable when its program moves from google/uuid to Go's uuid.
+func TestCommandsMoveToStandardUUID(t *testing.T) {
+	older := programOf(func(n int64, _ string) google.UUID { return google.UUID{byte(n)} }, func(u google.UUID) string { return fmt.Sprint(u[0]) })
+	newer := programOf(func(n int64, _ string) uuid.UUID { return uuid.UUID{byte(n)} }, func(u uuid.UUID) string { return fmt.Sprint(u[0]) })
+	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+		c := newDurableGroup(t, net)
+		c.start(older, older, older)
+		c.pay(10, "")
+		for amount := range 2 {
+			c.crash()
+			c.start(newer, newer, newer)
+			c.compare()
+			c.pay(20+amount, "")
+		}
 	})
 }
 

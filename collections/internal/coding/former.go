@@ -1,7 +1,9 @@
 package coding
 
 import (
+	"reflect"
 	"strings"
+	"uuid"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
@@ -9,12 +11,20 @@ import (
 // A collection keeps the encoding with which its types were declared. A handle whose program has since registered a codec for one of
 // them adopts that former encoding from the schema; see codec.Former. It also adopts a declared type that lacks only the markers of
 // codec.MarkRawJSON. Declaring them would make that type the latest version, so the fields of later versions would count as removed.
+// Likewise, a handle with Go's uuid.UUID adopts the encoding of google/uuid.
 
 // isRegistered reports whether a description or a type string contains a type with a registered codec.
 func isRegistered(typ string) bool { return strings.Contains(typ, " as ") && isOpaque(typ) }
 
 // hasMarkers reports whether a description has the markers of codec.MarkRawJSON.
 func hasMarkers(description string) bool { return strings.Contains(description, ":json ") }
+
+// hasUUID reports whether t contains Go's uuid.UUID, which a collection may have stored as the type of another package.
+func hasUUID(t reflect.Type) bool {
+	seen := make(map[reflect.Type]bool)
+	addParts(t, seen)
+	return seen[reflect.TypeFor[uuid.UUID]()]
+}
 
 // KeysUnknown reports whether the handle needs a schema before it can encode a key.
 func (t *Types) KeysUnknown() bool {

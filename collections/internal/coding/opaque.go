@@ -19,8 +19,8 @@ func isOpaque(typ string) bool {
 // OpaqueRows reports whether only the handle can tell that it decodes a row. That holds if the keys, priorities or values are opaque,
 // or are converted as encoding/json does.
 func (t *Types) OpaqueRows() bool {
-	c := t.converter()
-	return t.opaqueRows || (c != nil && c.standard)
+	c := t.Current.Load()
+	return c != nil && (c.opaqueRows || (c.converter != nil && c.converter.standard))
 }
 
 // MayRejectRows reports whether the handle is likely to reject a row that the replicas take for decodable.
@@ -41,30 +41,36 @@ func HasPrefixes(types ...string) bool {
 
 // mayReject reports whether the type t with a description has opaque parts other than stable ones; see [isStable].
 func mayReject(t reflect.Type, description string) bool {
-	seen := make(map[reflect.Type]bool)
-	var visit func(reflect.Type)
-	visit = func(t reflect.Type) {
-		if seen[t] || !isOpaque(description) {
-			return
-		}
-		seen[t] = true
-		switch t.Kind() {
-		case reflect.Map:
-			visit(t.Key())
-			visit(t.Elem())
-		case reflect.Pointer, reflect.Slice, reflect.Array:
-			visit(t.Elem())
-		case reflect.Struct:
-			for f := range t.Fields() {
-				visit(f.Type)
-			}
-		}
-		if isStable(t) {
-			description = strings.ReplaceAll(description, "binary("+t.String()+")", "")
+	if !isOpaque(description) {
+		return false
+	}
+	parts := make(map[reflect.Type]bool)
+	addParts(t, parts)
+	for part := range parts {
+		if isStable(part) {
+			description = strings.ReplaceAll(description, "binary("+part.String()+")", "")
 		}
 	}
-	visit(t)
 	return isOpaque(description)
+}
+
+// addParts adds t and the types that it contains to parts.
+func addParts(t reflect.Type, parts map[reflect.Type]bool) {
+	if parts[t] {
+		return
+	}
+	parts[t] = true
+	switch t.Kind() {
+	case reflect.Map:
+		addParts(t.Key(), parts)
+		addParts(t.Elem(), parts)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		addParts(t.Elem(), parts)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			addParts(f.Type, parts)
+		}
+	}
 }
 
 // isStable reports whether the binary methods of t are unlikely to differ between programs. That holds for arrays of numbers, such

@@ -38,15 +38,15 @@ type Types struct {
 	DecodesEachRead bool
 	// OpaqueValues is set if the Go type of the values is opaque; see opaque.go.
 	OpaqueValues bool
-	// opaqueRows and mayRejectRows are the results of the methods with these names, unless the handle converts JSON values.
-	opaqueRows, mayRejectRows bool
+	// mayRejectRows is the result of the method with that name, unless the handle converts JSON values.
+	mayRejectRows bool
 	// Indexable is set if keys with equal encodings are equal under ==, so that a Go map can find them.
 	Indexable bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
 	// changes if the collection has JSON values or predates a registered codec.
 	Current atomic.Pointer[Codecs]
-	// Registered is set if a Go type contains a type with a registered codec or a marked json.RawMessage, so that the schema may have
-	// a former description of it. registeredKeys is set if the type of the keys contains a type with a registered codec.
+	// Registered is set if a Go type contains a type with a registered codec, a uuid.UUID or a marked json.RawMessage, so that the
+	// schema may have a former description of it. registeredKeys is set if that holds for the type of the keys.
 	Registered, registeredKeys bool
 	// examined identifies the latest schema that adoptFormer has seen. It is nil before the first one.
 	examined atomic.Pointer[schemaVersion]
@@ -86,6 +86,8 @@ type Codecs struct {
 	keyOrder func() *keyOrder
 	// previous holds the codecs that a handle with Go types has used before, or is nil.
 	previous *Codecs
+	// opaqueRows is set if the handle has Go types, and one of the types in Row is opaque.
+	opaqueRows bool
 	// messages is nil unless the values contain protobuf messages.
 	messages *codec.MessageMerger
 	// converter is Value if that converts JSON values to a Go type, and otherwise nil.
@@ -133,12 +135,11 @@ func newTypes(p Pair, priorities *Types, declaresJSON bool) (*Types, error) {
 	t.stubErrors = sync.OnceValue(func() []string { return stubErrors(valueType, description, make(map[reflect.Type]bool)) })
 	_, keys := t.key.description()
 	t.OpaqueValues = isOpaque(description)
-	t.opaqueRows = t.OpaqueValues || isOpaque(keys) || isOpaque(priorityType)
-	t.registeredKeys = isRegistered(keys)
-	t.Registered = t.registeredKeys || isRegistered(description) || hasMarkers(description)
 	keyType := reflect.TypeOf(t.key.NewValue()).Elem()
+	t.registeredKeys = isRegistered(keys) || hasUUID(keyType)
+	t.Registered = t.registeredKeys || isRegistered(description) || hasMarkers(description) || hasUUID(valueType)
 	t.mayRejectRows = mayReject(valueType, description) || mayReject(keyType, keys) // a priority is a scalar
-	mayOmitFields := t.registeredKeys && keyType.Kind() == reflect.Struct           // such as a cached hash or a time zone
+	mayOmitFields := isRegistered(keys) && keyType.Kind() == reflect.Struct         // such as a cached hash or a time zone
 	t.Indexable = !HasReferences(keyType) && !mayOmitFields
 	return t, t.setCodecs(t.key, t.Value, priorityType)
 }
@@ -156,6 +157,7 @@ func (t *Types) setCodecs(key, value coder, priorityType string) error {
 	}
 	if !t.JSON {
 		c.previous = t.Current.Load()
+		c.opaqueRows = HasOpaque(row.Key, row.Priority, row.Value)
 	}
 	t.Current.Store(c)
 	return nil
