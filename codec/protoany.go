@@ -14,7 +14,7 @@ import (
 )
 
 // A google.protobuf.Any can pack a message of any type, so a description cannot list the fields that it may have. If the description has
-// the packed type for another reason, the writer compares its fields. Otherwise only a reader can tell that it lacks one.
+// the packed type for another reason, the writer compares its fields. Otherwise only a reader can detect that it lacks one.
 
 const anyName = "google.protobuf.Any"
 
@@ -22,7 +22,7 @@ const anyName = "google.protobuf.Any"
 const anyTypeURL, anyValue protowire.Number = 1, 2
 
 // nestingMark is an entry among the messages of a strict description whose type contains an Any or a message with the delimited
-// encoding. It says that the writer knows all fields that are set in these. Stored commands without the mark may have fields that
+// encoding. It means that the writer knows all fields that are set in these. Stored commands without the mark may have fields that
 // all members have ignored, and must still be applied.
 const nestingMark = "nested-checked"
 

@@ -34,7 +34,7 @@ func writePlain(e *jsontext.Encoder, v *any) error {
 
 var noHooks = json.WithMarshalers(new(json.Marshalers)) // package json panics for nil
 
-// maxPlainDepth ends the search of isPlain in a cycle.
+// maxPlainDepth stops the search of isPlain in a cycle.
 const maxPlainDepth = 8
 
 // isPlain reports whether v consists only of common types that need no hook.
@@ -63,7 +63,7 @@ func isPlain(v any, depth int) bool {
 type inspection struct {
 	// err is set if no value of the type is acceptable.
 	err error
-	// hidden holds the unexported fields, including those of embedded structs. Index is the whole path.
+	// hidden holds the unexported fields, also in embedded structs. Index is the whole path.
 	hidden     []reflect.StructField
 	hasMembers bool
 }
