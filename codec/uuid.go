@@ -8,6 +8,7 @@ import (
 	stduuid "uuid"
 
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Go's uuid.UUID has no binary methods, so it is encoded as an array. The types of google/uuid and gofrs/uuid have the same name and
@@ -43,6 +44,7 @@ func RegisterUUID() {
 func (c config) withBinaryUUIDs(description string) (_ config, mayHelp bool) {
 	mayHelp = !c.readsBinaryUUIDs && strings.Contains(description, "binary("+uuidType.String()+")")
 	c.readsBinaryUUIDs = true
+	c.strict = c.strict || wirefmt.PlainType(description) != description // Strict has ignored a type whose UUIDs were arrays
 	return c, mayHelp
 }
 
