@@ -43,11 +43,12 @@ func TestProtobufFieldSurvivesContention(t *testing.T) {
 		upgraded, old := release[newBid](l, 0), must(collections.NewMapClient[string, oldBid](l.Node(2), "m"))
 		script := must(collections.NewMap[string, collections.JSON](l.Node(0), "m"))
 		l.SetLinks(testnet.Link{Delay: 10 * time.Millisecond})
-		disturb := func(i int64) {
-			must(script.Put(l.ctx, "k", collections.JSON(`"base64:`+base64.StdEncoding.EncodeToString(must(proto.Marshal(&prototest.BidV2{Amount: i})))+`"`)))
+		put := func(b newBid) {
+			must(script.Put(l.ctx, "k", collections.JSON(`"base64:`+base64.StdEncoding.EncodeToString(must(proto.Marshal(b)))+`"`)))
 		}
+		disturb := func(i int64) { put(&prototest.BidV2{Amount: i}) }
 		write := func(ctx context.Context) error { return errorOf(old.Put(ctx, "k", writtenBid())) }
-		race(l, write, disturb, func() { must(upgraded.Put(l.ctx, "k", storedBid())) }, func() newBid { return first(upgraded.Get("k")) })
+		race(l, write, disturb, func() { put(storedBid()) }, func() newBid { return first(upgraded.Get("k")) })
 		defer repeat(disturb)()
 		if err := write(collections.WithIdempotencyKey(l.within(2*time.Second), "starved")); err != nil {
 			t.Error(err)
@@ -61,7 +62,13 @@ func TestProtobufFieldSurvivesLargeWrites(t *testing.T) {
 	simulate(t, "map", func(t *testing.T, l *lab) {
 		upgraded, old := release[newBid](l, 0), must(collections.NewMapClient[string, oldBid](l.Node(2), "m"))
 		l.SetLinks(testnet.Link{Delay: 10 * time.Millisecond})
-		for delay := time.Duration(0); delay < 700*time.Millisecond; delay += 70 * time.Millisecond {
+		var took time.Duration // by an undisturbed write
+		for range 2 {
+			start := time.Now()
+			must(old.Put(l.ctx, "k", &prototest.BidV1{Memo: memo}))
+			took = time.Since(start)
+		}
+		for delay := time.Duration(0); delay < took; delay += took / 12 {
 			must(upgraded.Put(l.ctx, "k", &prototest.BidV2{Memo: memo}))
 			var writer sync.WaitGroup
 			writer.Go(func() { must(old.Put(l.ctx, "k", &prototest.BidV1{Memo: memo})) })
