@@ -32,9 +32,11 @@ import (
 type State struct {
 	prog     *program
 	variable unsafe.Pointer
-	// hasPointers and hasTimes describe the type.
-	hasPointers, hasTimes bool
-	lastSize              frozenSize
+	// hasPointers is set if the type has any.
+	hasPointers bool
+	// mayDiffer is set if the type lets correct members differ in sharing, in zones, or in the names of type arguments.
+	mayDiffer bool
+	lastSize  frozenSize
 }
 
 // StateOf returns the State for the variable that pointer points to. It accepts the same types and options as [For].
@@ -58,7 +60,7 @@ func stateOf(t reflect.Type, variable unsafe.Pointer, opts []Option) (*State, er
 	for _, part := range reachable(prog.root, nil, map[*shape]bool{}) {
 		hasPointerMember := slices.ContainsFunc(part.cases, func(c branch) bool { return c.typ.Kind() == reflect.Pointer })
 		s.hasPointers = s.hasPointers || part.kind == kOption || hasPointerMember
-		s.hasTimes = s.hasTimes || part.kind == kTime
+		s.mayDiffer = s.mayDiffer || s.hasPointers || part.kind == kTime || stableName(part.name) != part.name
 	}
 	return s, nil
 }
@@ -85,7 +87,7 @@ func (s *State) Freeze() (io.WriterTo, error) {
 		})
 	}
 	return &frozenState{
-		mayDiffer: s.hasPointers || s.hasTimes,
+		mayDiffer: s.mayDiffer,
 		forms: [stateform.Forms]func() ([]byte, error){
 			stateform.Exact:    once(f.saveExact),
 			stateform.Portable: once(f.savePortable),
@@ -96,9 +98,8 @@ func (s *State) Freeze() (io.WriterTo, error) {
 
 // frozenState is the result of Freeze.
 type frozenState struct {
-	forms [stateform.Forms]func() ([]byte, error)
-	// mayDiffer is set if the type lets correct members differ in sharing or zones.
-	mayDiffer bool
+	forms     [stateform.Forms]func() ([]byte, error)
+	mayDiffer bool // see State.mayDiffer
 }
 
 // WriteTo implements [io.WriterTo].

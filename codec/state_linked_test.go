@@ -300,3 +300,29 @@ func TestObjectsAtOneAddress(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// boxed is a generic type with binary methods.
+type boxed[T any] struct{ optionalID }
+
+func (b boxed[T]) MarshalBinary() ([]byte, error)    { return b.optionalID.MarshalBinary() }
+func (b *boxed[T]) UnmarshalBinary(src []byte) error { return b.optionalID.UnmarshalBinary(src) }
+
+func mayDiffer[T any](v T) bool {
+	s, _ := codec.StateOf(&v)
+	frozen, _ := s.Freeze()
+	request := &stateform.Writer{Writer: io.Discard}
+	_, _ = frozen.WriteTo(request)
+	return request.MayDiffer
+}
+
+// Members compare their snapshots unless correct ones can differ.
+func TestSnapshotsThatMayDiffer(t *testing.T) {
+	got := []bool{mayDiffer([]string{"a"}), mayDiffer(boxed[int]{}),
+		mayDiffer([]string{"\xff"}), mayDiffer([]*int{}), mayDiffer(time.Time{}), mayDiffer(boxed[ticket]{})}
+	if want := []bool{false, false, true, true, true, true}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if digestOf(t, &boxed[ticket]{optionalID{"a"}}) != digestOf(t, &boxed[listNode]{optionalID{"a"}}) {
+		t.Error("the digest depends on the name of a type argument")
+	}
+}

@@ -1,9 +1,11 @@
 package coding
 
 import (
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+	"uuid"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
@@ -11,7 +13,8 @@ import (
 // A collection keeps the encoding with which its types were declared. A handle whose program has since registered a codec for one of
 // them adopts that former encoding from the schema; see codec.Former. It also adopts a declared type that lacks only the markers of
 // codec.MarkRawJSON. Declaring them would make that type the latest version, so the fields of later versions would count as removed.
-// Finally, it adopts the names of type arguments, which replicas compare exactly; see codec.Respell.
+// Likewise, a handle with Go's uuid.UUID adopts the encoding of google/uuid. Finally, it adopts the names of type arguments, which
+// replicas compare exactly; see codec.Respell.
 
 // isRegistered reports whether a description or a type string contains a type with a registered codec.
 func isRegistered(typ string) bool { return strings.Contains(typ, " as ") && isOpaque(typ) }
@@ -25,6 +28,13 @@ var genericOpaqueType = regexp.MustCompile(`binary\([^()]*\[`)
 // hasTypeArguments reports whether one of the descriptions or type strings has the type arguments of a generic type.
 func hasTypeArguments(types ...string) bool {
 	return slices.ContainsFunc(types, genericOpaqueType.MatchString)
+}
+
+// hasUUID reports whether t contains Go's uuid.UUID, which a collection may have stored as the type of another package.
+func hasUUID(t reflect.Type) bool {
+	seen := make(map[reflect.Type]bool)
+	addParts(t, seen)
+	return seen[reflect.TypeFor[uuid.UUID]()]
 }
 
 // KeysUnknown reports whether the handle needs a schema before it can encode a key.
