@@ -74,6 +74,7 @@
 //	state.go, resume.go, offline.go         persistent state, restarts, logs of stopped nodes
 //	replay.go                               when a restarted member has recovered its state
 //	quiesce.go, direct.go                   work that the driver does without the engine
-//	request.go, status.go                   administrative requests and status
-//	api.go, bugs.go                         driver interface; injected bugs for the simulator
+//	request.go, status.go, status_types.go  administrative requests and status
+//	api.go, config.go, output.go            the driver's interface: its calls, the parameters, the work after a Flush
+//	bugs.go                                 injected bugs for the simulator
 package core
