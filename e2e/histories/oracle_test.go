@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // outcome is something that the model counts. All but the first and the operator's commands are exceptions from its checks.
@@ -351,10 +352,13 @@ func (o *oracle) membersOf(g group, history string) []*host {
 
 // hasSplitLogs reports whether an old disk that went unrecognized has visibly led to two different logs of one history. For the data
 // groups, the evidence is an acknowledged write from before the rollback that some members have, and that is missing from a member
-// with a later write.
+// with a later write. If the logs differ in other entries, such as the first one of a leader, only the members can see it.
 func (o *oracle) hasSplitLogs(g group) bool {
 	if !o.misled[g] || g == theLock {
 		return o.misled[g]
+	}
+	if slices.ContainsFunc(o.hosts, func(h *host) bool { return h.isMember() && h.report(g).Code == status.CodeLogConflict }) {
+		return true
 	}
 	for _, w := range o.writes {
 		if w.group != g || !w.rolledBack || !o.exists(w) {
@@ -466,12 +470,12 @@ func (o *oracle) observeState(h *host, g group, s groups.Status) {
 }
 
 // observeOldDisk excuses the writes that an old disk lacks, if it has a leader while no reachable peer can recognize it.
-func (o *oracle) observeOldDisk(h *host, g group, status groups.Status) {
+func (o *oracle) observeOldDisk(h *host, g group, current groups.Status) {
 	s := o.attached[h]
 	recognizes := func(peer *host) bool {
 		return peer.isMember() && peer.side == h.side && o.attached[peer].replicas[g].seen[s.peer].After(s.lastUsed)
 	}
-	if s.replicas[g].missing == nil || status.Leader.IsZero() || slices.ContainsFunc(o.servers, recognizes) {
+	if s.replicas[g].missing == nil || current.Leader.IsZero() || slices.ContainsFunc(o.servers, recognizes) {
 		return
 	}
 	o.misled[g] = true
