@@ -109,7 +109,10 @@ func (o *oracle) isConnected(h, peer *host, by time.Time) bool {
 // obstacle returns a rule that has forbidden a member to vote in a bootstrap ever since the previous observation, or an empty string.
 func (o *oracle) obstacle(h *host, g group) string {
 	v, now := o.views[h.process], time.Now()
-	hasHistory := func(h *host) bool { return o.origins[g][o.attached[h].replicas[g].history] != nil }
+	hasHistory := func(h *host) bool {
+		// A host in memory may have dropped this group seconds before it has finished closing the others.
+		return (h.dir != "" || h.isMember()) && o.origins[g][o.attached[h].replicas[g].history] != nil
+	}
 	if hasHistory(h) {
 		return "it has the group"
 	}
