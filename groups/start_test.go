@@ -219,6 +219,28 @@ func TestStartFromAnotherSignature(t *testing.T) {
 	})
 }
 
+// A group that starts from a saved state is not empty, so it starts beside its namesake with another signature.
+func TestStartFromBesideNamesake(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		data, sum := makeBackup(t, 5)
+		net, key, name := testnet.Simulated(t, 2), groups.RandomKey(), groups.WithName("stock")
+		old, err := groups.Join(net.Node(0), key, newSnapCounter, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		within(t, bootstrapTimeout(), "the old group", old.When().Online)
+		execute(t, old, 1)
+		net.DiscoverAll(t.Context())
+		g, err := groups.Join(net.Node(1), key, func() *successor { return &successor{*newSnapCounter()} }, name, startFromBytes(data, new(atomic.Int32)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		within(t, bootstrapTimeout(), "the new group", g.When().Online)
+		equal(t, "the sum", execute(t, g, 0).Value, sum)
+	})
+}
+
 // withCall adds a command to a backup.
 func withCall(t testing.TB, b []byte) []byte {
 	t.Helper()

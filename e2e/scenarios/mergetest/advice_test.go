@@ -143,3 +143,22 @@ func TestConsentDependsOnLoser(t *testing.T) {
 		l.wantCopy(saved, stored)
 	})
 }
+
+// A history on disk needs that consent too if its store cannot save a copy. Both sides know that.
+func TestConsentWithoutArchive(t *testing.T) {
+	runLab(t, kindJournal, func(l *lab) {
+		l.useNoPolicy()
+		stored, bare := l.bootstrap(1, onDisk)[0], l.bootstrap(1, noArchive)[0]
+		kept := state{}.after(l.kind, l.write(stored, series(put, "stored", 3)...)...)
+		l.write(bare, series(put, "bare", 2)...)
+		l.heal()
+		l.awaitConflict()
+		keep := groups.KeepHistory(stored.history())
+		for _, h := range l.hosts {
+			l.wantCommands(h.status().Note, stored.history()+" --drop-writes --yes", bare.history()+" --yes")
+			l.wantCommands(l.wantRefused(h, keep), stored.history()+" --drop-writes --yes")
+		}
+		l.orderMerge(stored, keep, groups.DropWrites())
+		l.awaitState(kept, l.hosts...)
+	})
+}

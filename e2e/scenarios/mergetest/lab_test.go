@@ -26,6 +26,8 @@ type medium string
 const (
 	inMemory medium = "memory"
 	onDisk   medium = "disk"
+	// noArchive is a store on disk that cannot save copies.
+	noArchive medium = "disk without an archive"
 )
 
 // smallLog is a retention with which [lab.compact] needs few entries.
@@ -90,9 +92,14 @@ func (l *lab) add(n int, m medium, peers ...*host) (added []*host) {
 	for range n {
 		h := &host{index: l.net.Len()}
 		var opts []mosaik.Option
-		if m == onDisk {
+		if m != inMemory {
 			h.dir = l.TempDir()
-			opts = append(opts, lateOption(func() mosaik.Option { return mosaik.WithStorage(h.store) }))
+			opts = append(opts, lateOption(func() mosaik.Option {
+				if m == noArchive {
+					return mosaik.WithStorage(struct{ logstore.Store }{h.store})
+				}
+				return mosaik.WithStorage(h.store)
+			}))
 		}
 		h.openStore()
 		l.net.Add(opts...)
