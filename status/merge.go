@@ -238,6 +238,10 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 					return strings.Contains(n, ": "+count+";") || (file == "" && strings.HasSuffix(n, ": "+count))
 				})
 			}
+			if code == CodeHistoryConflict { // After the names of the histories, the members report different peers, ages and counts.
+				histories, _, found := strings.Cut(note, " on ")
+				redundant = found && slices.ContainsFunc(g.Notes, func(n string) bool { return strings.Contains(n, histories+" on ") })
+			}
 			if !redundant && !slices.Contains(g.Notes, note) {
 				g.addNote(code, v.node.Label()+": "+note)
 			}

@@ -87,6 +87,20 @@ func TestMergeNotesDroppedWritesOnce(t *testing.T) {
 	}
 }
 
+func TestMergeNotesEachConflictOnce(t *testing.T) {
+	t.Parallel()
+	withRival := func(role, rival string) Group {
+		g := onlineGroup(role, a, 1)
+		g.Notes, g.NoteCodes = []string{"history conflict: this history, h1, does not merge with " + rival}, []Code{CodeHistoryConflict}
+		return g
+	}
+	reports := []Node{report(a, withRival("leader", "h2 on x; h2 is 5s old"), a, b, c),
+		report(b, withRival("follower", "h2 on y; h2 is 6s old"), a, b, c), report(c, withRival("follower", "h3 on z"), a, b, c)}
+	if got := Merge([]Peer{{ID: a}, {ID: b}, {ID: c}}, reports).Groups[0].Notes; len(got) != 2 {
+		t.Errorf("the notes are %q, want one for each rival", got)
+	}
+}
+
 // Each member has its own copy, and the leader may have been a member of the losing history.
 func TestMergeNamesHostOfSavedCopy(t *testing.T) {
 	t.Parallel()
