@@ -67,7 +67,8 @@
 //	replay.go                   the wait of queries after a restart
 //	ready.go, lag.go            readiness, and the reasons why a member stays behind
 //	obstacles.go, seeds.go      reasons not to bootstrap a group
-//	rollcall.go                 asking the listed peers before a bootstrap
+//	rollcall.go, namesakes.go   the requests to the peers before a bootstrap
+//	absent.go                   the absent peers that may have the group
 //	events.go, isolation.go     events and log messages
 //	history.go, conflict.go     merges, quorum loss and administrative requests
 //	savedcopy.go, dropped.go    the copies from before merges, and the report of dropped writes

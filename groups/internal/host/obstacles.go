@@ -34,10 +34,10 @@ func (l *loop) obstacles() core.Survey {
 	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
 	pending := l.svc.node.Agent.FirstRoundPending()
 	local, unknown := l.localProcesses()
-	known, explained := l.knownObstacles(local)
+	known, unreachable, explained := l.knownObstacles(local)
 	s := l.rollCall(explained)
-	s.Obstacles = slices.Concat(known, unknown, s.Obstacles)
-	s.Obstacles = append(s.Obstacles, l.absentHolders(s.Obstacles)...)
+	absent := l.absentObstacles(unreachable, slices.Concat(known, s.Obstacles))
+	s.Obstacles = slices.Concat(known, absent, unknown, s.Obstacles)
 	if pending != "" {
 		s.Obstacles = append(s.Obstacles, core.Obstacle{Text: "discovery is waiting for " + pending, Kind: bootstrap.Discovery})
 	}
@@ -67,9 +67,9 @@ func (l *loop) localProcesses() ([]core.LocalNode, []core.Obstacle) {
 	return local, nil
 }
 
-// knownObstacles returns the obstacles that need no request, and the peers that the roll call need not ask. local is the result of
-// localProcesses.
-func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explained map[id.PeerID]bool) {
+// knownObstacles returns the obstacles that need no request, the unreachable members, and the peers that the roll call need not ask.
+// local is the result of localProcesses.
+func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, unreachable []discovery.PeerInfo, explained map[id.PeerID]bool) {
 	var rejected, silent []core.Obstacle
 	explained = make(map[id.PeerID]bool)
 	add := func(kind bootstrap.Kind, code status.Code, format string, args ...any) {
@@ -127,7 +127,6 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explai
 				"unless it responds, its peer entry expires at %s", disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 		}
 	}
-	var unreachable []discovery.PeerInfo
 	l.forEachUnbonded(func(p discovery.PeerInfo, r *bond.PeerRejection) {
 		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
@@ -163,7 +162,7 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, explai
 				disc.Describe(n.Peer), n.PID)
 		}
 	}
-	return slices.Concat(rejected, silent, l.unreachableMembers(unreachable)), explained
+	return slices.Concat(rejected, silent), unreachable, explained
 }
 
 // holder returns the obstacle for a connected peer that has the group.

@@ -57,12 +57,18 @@ func (l *loop) checkRollout(survey core.Survey) {
 // countSiblings returns the number of peers that are likely to run this node's program: its seeds, and peers with the same tags.
 func (s *Service) countSiblings() (n int) {
 	catalog, seeds := s.node.Disc.Catalog(), s.seeds()
-	tags := catalog.Local().Tags()
-	hasOwnTags := slices.ContainsFunc(tags, func(tag id.ID) bool { return tag != id.Of(node.StoreTag) })
 	for p := range catalog.Peers() {
-		if seeds.Has(p.ID()) || (hasOwnTags && slices.Equal(p.Tags(), tags)) {
+		if seeds.Has(p.ID()) || shareProgramTags(catalog.Local().Tags(), p.Tags()) {
 			n++
 		}
 	}
 	return n
+}
+
+// shareProgramTags reports whether two programs have set tags, and the same ones. It modifies its arguments. The tag for a store does
+// not count, because the nodes that a roll-out has not reached may lack it.
+func shareProgramTags(a, b []id.ID) bool {
+	isStoreTag := func(tag id.ID) bool { return tag == id.Of(node.StoreTag) }
+	a, b = slices.DeleteFunc(a, isStoreTag), slices.DeleteFunc(b, isStoreTag)
+	return len(a) > 0 && slices.Equal(a, b)
 }

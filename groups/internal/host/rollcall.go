@@ -139,7 +139,7 @@ func (l *loop) rollCall(explained map[id.PeerID]bool) core.Survey {
 			s.Obstacles = append(s.Obstacles, l.holder(peer))
 			l.rememberHolder(peer)
 		default:
-			delete(l.holders, peer)
+			l.absent.forget(peer)
 			return true, false
 		}
 		s.Complete = false

@@ -189,7 +189,7 @@ func (l *loop) publish(status *core.Status) {
 		l.svc.established.Store(true)
 	}
 	if entered {
-		l.storeIsEmpty, l.absent, l.holders = false, nil, nil
+		l.storeIsEmpty, l.absent = false, absentees{}
 		l.setUnused(false)
 		l.markProvisional(after)
 	}
