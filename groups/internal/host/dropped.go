@@ -97,7 +97,8 @@ func (r *dropReport) summary() string {
 }
 
 // dropNote returns the text of the status note, or an empty string.
-func (c *mergeCopies) dropNote() string {
+func (c *mergeCopies) dropNote(s *State) string {
+	c.forgetDeleted(s)
 	r := c.drops.Load()
 	text := r.summary()
 	if text == "" || r.Copy == "" {

@@ -227,7 +227,7 @@ func (g *Group) notes(s *State) reason.List {
 	var notes reason.List
 	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
-	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(), g.copies.keptCopyNote(s)))
+	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(s), g.copies.keptCopyNote(s)))
 	notes.Add(status.CodeMemberLagging, s.lagNote(g.store.syncLatency()))
 	notes.Add(status.CodeVotePending, s.voteNote(g.svc.now()))
 	for _, n := range s.Notes {

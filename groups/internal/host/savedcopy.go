@@ -36,9 +36,9 @@ func (cfg *GroupConfig) savesCopies() bool {
 type mergeCopies struct {
 	store     *groupStore
 	temporary temporaryCopies
-	checkedAt atomic.Int64 // time of the last check for deleted temporary copies
+	checkedAt atomic.Int64 // time of the last check for deleted copies
 
-	// drops is shared with the metrics, and holds nil until a merge drops writes. Its updates do not overlap, because
+	// drops is shared with the metrics, and holds nil until a merge drops writes. The merges do not overlap, because
 	// the engine waits for the response of save.
 	drops *atomic.Pointer[dropReport]
 }

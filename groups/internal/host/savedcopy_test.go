@@ -6,8 +6,10 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -138,6 +140,23 @@ func TestCopyIsFoundInMovedStore(t *testing.T) {
 	if got, want := g.metrics.drops.Load().Copy, filepath.Join("archive", store.names[0]); got != want {
 		t.Errorf("the report names %q, want %q", got, want)
 	}
+}
+
+func TestNoteOmitsDeletedCopy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		store := &memArchive{Store: logstore.Memory(), names: copyNames(1, ".backup")}
+		g := newTestGroup(t, new(fakeEngine), new(sumMachine), GroupConfig{Storage: store})
+		path := filepath.Join("archive", store.names[0])
+		g.copies.recordDrops(&core.Event{From: core.HistoryID{1}, Dropped: wire.Drops{Writes: 1}}, path)
+		for _, exists := range []bool{true, false} {
+			time.Sleep(copyCheckInterval)
+			if note := g.Note(g.State()); !strings.Contains(note, "acknowledged write") || strings.Contains(note, path) != exists {
+				t.Errorf("the file exists: %v; the note is %q", exists, note)
+			}
+			store.names = nil
+		}
+	})
 }
 
 // Each temporary copy is deleted after its own merge. The status offers a restore of the remaining copy only while that would

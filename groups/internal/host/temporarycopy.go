@@ -89,15 +89,18 @@ func (c *mergeCopies) deleteTemporary(archive logstore.TemporaryArchive, history
 
 // reportedCopy returns the temporary copy that the status names, or an empty string.
 func (c *mergeCopies) reportedCopy(s *State) string {
-	now := c.store.svc.now()
-	path, last := c.temporary.other(s.HistoryID), c.checkedAt.Load()
-	if path != "" && now-time.Duration(last) >= copyCheckInterval && c.checkedAt.CompareAndSwap(last, int64(now)) {
-		c.forgetIfDeleted(path)
-	}
+	c.forgetDeleted(s)
 	return c.temporary.other(s.HistoryID)
 }
 
-func (c *mergeCopies) forgetIfDeleted(path string) {
+// forgetDeleted forgets the copies that the status names if the operator has deleted them.
+func (c *mergeCopies) forgetDeleted(s *State) {
+	temporary, r := c.temporary.other(s.HistoryID), c.drops.Load()
+	namesCopy := r.writes() > 0 && r.Copy != ""
+	now, last := c.store.svc.now(), c.checkedAt.Load()
+	if (temporary == "" && !namesCopy) || now-time.Duration(last) < copyCheckInterval || !c.checkedAt.CompareAndSwap(last, int64(now)) {
+		return
+	}
 	var paths []string
 	var err error
 	if p := panics.Isolate(func() { paths, err = c.store.cfg.Storage.(logstore.Archive).ListArchive(c.store.storedAs) }); p != nil {
@@ -105,8 +108,15 @@ func (c *mergeCopies) forgetIfDeleted(path string) {
 	}
 	if err != nil {
 		c.store.logger.Debug("cannot list the copies from merges", "err", err)
-	} else if !slices.Contains(paths, path) {
-		c.temporary.remove(historyOfCopy(path))
+		return
+	}
+	if temporary != "" && !slices.Contains(paths, temporary) {
+		c.temporary.remove(historyOfCopy(temporary))
+	}
+	if namesCopy && !slices.Contains(paths, r.Copy) {
+		withoutCopy := *r
+		withoutCopy.Copy = ""
+		c.drops.CompareAndSwap(r, &withoutCopy) // a later merge has replaced the report otherwise
 	}
 }
 
