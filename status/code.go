@@ -17,7 +17,7 @@ const (
 	CodeQuorumLost Code = "quorum-lost"
 	// CodeRecovering means that the group has lost its quorum and is recovering without an operator.
 	CodeRecovering Code = "recovering"
-	// CodeRecoveryBlocked means that the missing voters cannot return, and that the recovery needs all other members.
+	// CodeRecoveryBlocked means that too few voters can return for a quorum, and that the recovery needs all other members.
 	CodeRecoveryBlocked Code = "recovery-blocked"
 	// CodeLeaderUnreachable means that other members follow a leader that this member cannot reach.
 	CodeLeaderUnreachable Code = "leader-unreachable"
