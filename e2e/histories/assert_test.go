@@ -177,7 +177,7 @@ func (l *lab) wantConflict(serving, offline []*host) {
 	}
 }
 
-// merge ends the conflicts of both data groups on a host, and keeps its histories.
+// merge resolves the conflicts of both data groups on a host, and keeps its histories.
 func (l *lab) merge(h *host, opts ...groups.MergeOption) {
 	l.Helper()
 	for g, merge := range map[group]func(context.Context, string, ...groups.MergeOption) error{theMap: h.seats.Merge, theLedger: h.ledger.Merge} {

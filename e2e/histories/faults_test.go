@@ -168,7 +168,7 @@ func (r *run) haltBy(way string, hosts []*host) {
 	}
 }
 
-// closeOn stops the programs of those of the hosts that are members, and closes their groups. The nodes keep running.
+// closeOn stops the programs on the members among the hosts, and closes their groups. The nodes keep running.
 func (r *run) closeOn(hosts []*host) {
 	for _, h := range filter(hosts, (*host).isMember) {
 		r.record("close the groups on %v", h)

@@ -35,7 +35,7 @@ type command struct {
 	// The following fields are zero for a recovery.
 	drop, keep string
 	dropWrites bool
-	dropped    int // the number of writes that the advice says are dropped without a copy
+	dropped    int // the number of writes that are dropped without a copy, according to the advice
 }
 
 // advice returns the reason and the notes of a group on a member.

@@ -39,7 +39,7 @@ func (r *run) startProgram(h *host) *program {
 	return p
 }
 
-// stop ends the calls in progress, and releases the lock. The program is nil on a host that has never opened the groups.
+// stop cancels the calls in progress, and releases the lock. The program is nil on a host that has never opened the groups.
 func (p *program) stop() {
 	if p != nil {
 		p.cancel()

@@ -73,7 +73,7 @@ func (o *oracle) observeContacts() {
 	}
 }
 
-// departs records that a host is about to tell its peers that it leaves the groups.
+// departs records that a host is about to notify its peers that it leaves the groups.
 func (o *oracle) departs(h *host) {
 	for _, v := range o.views {
 		if c := v.contacts[h]; c != nil {

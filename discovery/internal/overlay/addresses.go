@@ -20,7 +20,7 @@ const (
 	// address may know no other node.
 	maxSeedBackoff = 20 * time.Second
 	// maxLostSeedBackoff replaces maxSeedBackoff for an address that has stopped responding, while this node has no
-	// neighbors. No event tells such a node that the path has returned. It must reach restarted servers within their
+	// neighbors. No event notifies such a node when the path has returned. It must reach restarted servers within their
 	// bootstrap delay, because it may have the only copy of a group in memory.
 	maxLostSeedBackoff = 2 * time.Second
 	// overdueCheckInterval applies if a known peer responds but its heartbeats are overdue.

@@ -105,7 +105,7 @@ func TestAdviceKeepsDrainedOriginal(t *testing.T) {
 				if !united(original) || replacements[0].status().Online {
 					l.Errorf("the original is online: %v; the other history: %v", united(original), replacements[0].status().Online)
 				}
-				facts := regexp.MustCompile(fmt.Sprintf(`%s is 1h[^;]* old and has up to %d writes of its own, and %s is (\d+m ?)?(\d+s)? old and has up to 2 writes`,
+				facts := regexp.MustCompile(fmt.Sprintf(`%s is 1h[^;]* old and has up to %d unique writes, and %s is (\d+m ?)?(\d+s)? old and has up to 2 unique writes`,
 					kept, original[0].status().Committed, dropped))
 				for _, h := range []*host{original[0], replacements[0]} {
 					note := h.status().Note

@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// The nodes of a roll-out that has started before the previous one has ended.
+// The nodes of a roll-out that has started before the previous one has finished.
 const (
 	leaderNode = iota // reaches both members
 	oldestNode
@@ -97,7 +97,7 @@ func TestLargeCallWaitsForRefusedMember(t *testing.T) {
 		}
 		wantRejected(nil, err)
 
-		// A server would tell the client to omit the deduplication if it took the error for a collection without it.
+		// A server would instruct the client to omit the deduplication if it took the error for a collection without it.
 		token := strings.Repeat("t", 32)
 		request := httptest.NewRequestWithContext(ctx, "PUT", "/api/maps/c?key=k", strings.NewReader(`"`+value+`"`))
 		request.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {"application/json"}, "Idempotency-Key": {"a"}}

@@ -83,7 +83,7 @@ func (j *joiner) historyIsUnreachable() bool {
 
 // knownHistoryReason explains why a member that waits for a known history is offline.
 func (j *joiner) knownHistoryReason() reason.Reason {
-	if !j.historyIsUnreachable() { // the data is probably within reach, so nobody must give it up
+	if !j.historyIsUnreachable() { // the data is probably within reach, so the status must not advise giving it up
 		code := status.CodeJoining
 		if j.blocked {
 			code = j.blockedCode()

@@ -117,7 +117,7 @@ func TestKnownHistoryAdvice(t *testing.T) {
 	want("without it", true)
 }
 
-// A member whose obstacle ends just after a Prepare votes in that ballot.
+// A member whose obstacle clears just after a Prepare votes in that ballot.
 func TestPrepareWaitsForObstacle(t *testing.T) {
 	t.Parallel()
 	c := newCluster()

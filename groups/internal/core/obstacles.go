@@ -185,7 +185,7 @@ func (j *joiner) whyBlocked() string {
 	return strings.Join(texts, "")
 }
 
-// blockedReason explains why obstacles block the bootstrap, and names the order that ends the wait.
+// blockedReason explains why obstacles block the bootstrap, and names the order that overrides them.
 func (j *joiner) blockedReason() reason.Reason {
 	text := "bootstrap blocked: the group may already exist" + j.whyBlocked()
 	switch {

@@ -36,10 +36,10 @@ type Side struct {
 
 	// The following fields are known only for the own side.
 	Replaying     bool // it has to apply more commands to know whether it has data
-	FrozeDiscards bool // its Freeze entry says that its commands are not reproposed
+	FrozeDiscards bool // its Freeze entry records that its commands are not reproposed
 	Surfaces      bool // its policy passes its commands to the application
 
-	blank bool // it has no writes of its own, and must not make the other side give up or replay any; set by Decide
+	blank bool // it has no writes that the other side lacks, and must not make that side give up or replay any; set by Decide
 }
 
 // Relation holds the facts that are the same for both sides.
@@ -47,7 +47,7 @@ type Relation struct {
 	SharesLog     bool // the histories have a common ancestor
 	Related       bool // they have one, or their ancestors have merged
 	Installations bool // each has its own bootstrap or restore, which no merge may undo without an order
-	Screens       bool // the state machine can tell which commands leave the winner's writes alone
+	Screens       bool // the state machine can determine which commands leave the winner's writes alone
 }
 
 // Verdict is what a history does about another one. The zero value leaves the other history alone.
@@ -133,7 +133,7 @@ func arbitrate(own, other Side, rel Relation, afterRecovery bool) (keep ID, yiel
 	if afterRecovery {
 		wins = own.outranks(other) // the old hosts may have kept their quorum
 	}
-	// Nothing tells production from a test that was started earlier, has more hosts, or has had more load.
+	// Nothing distinguishes production from a test that was started earlier, has more hosts, or has had more load.
 	bothStored := own.OnDisk && other.OnDisk && own.Writes == other.Writes
 	switch undecided := !rel.Related && bothStored && own.precedence(other) == other.precedence(own); {
 	case undecided:

@@ -75,7 +75,7 @@ func (m *meeting) violation() string {
 	case mayHaveWrites && mayEnd && !ordered && !byPolicy && !byRecovery:
 		return "writes are at risk without an order, a recovery or a policy"
 	case givesUpWrites && m.rel.Installations:
-		return "an installation ends without an order"
+		return "an installation is merged without an order"
 	case givesUpWrites && a.Compacted && a.KeepsCompacted && a.hasOwnCommands(*b):
 		return "a compacted log is discarded without an order"
 	case givesUpWrites && a.WroteSinceRecovery && !byPolicy && !m.rel.Screens:

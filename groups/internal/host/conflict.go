@@ -117,9 +117,9 @@ func describeStake(k core.Stake, now clock.Time) string {
 		text += " is " + humanize.Duration(time.Duration(now-k.Born)) + " old and"
 	}
 	if k.Writes == 0 {
-		return text + " has no writes of its own"
+		return text + " has no unique writes"
 	}
-	return text + " has up to " + humanize.Count(k.Writes, "write") + " of its own"
+	return text + " has up to " + humanize.Count(k.Writes, "unique write")
 }
 
 // mergeAdvice names the command that keeps one history, and what becomes of the other.

@@ -19,7 +19,7 @@ const (
 	logDeadLetters     = `"mosaik log failed NETWORK NAME CONSUMER --json"`
 )
 
-// runDoctor ends the advice that has the field Connectivity.
+// runDoctor is appended to the advice that has the field Connectivity.
 const runDoctor = `Run "mosaik doctor NETWORK" on the affected hosts to check the connection.`
 
 // unmetRequirement is the advice for a peer that a program has not selected.
@@ -87,7 +87,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, open the group on them, or correct their settings. If they are permanently lost, " +
-			`run "mosaik recover NETWORK GROUP", which starts the group empty. It never ends the wait for a running node that has the group. ` +
+			`run "mosaik recover NETWORK GROUP", which starts the group empty. It never overrides a running node that has the group. ` +
 			"Without a number of members, also remove the lost hosts from the lists of peers, and restart.",
 		Connectivity: true,
 	},
@@ -163,13 +163,13 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "Choose the history to keep, and run the command in the note on a host with a member. The note says how many " +
+		Action: "Choose the history to keep, and run the command in the note on a host with a member. The note shows how many " +
 			"writes the merge may drop, and whether it saves a copy of them. If the histories belong to separate installations, give each its own network name instead.",
 	},
 	status.CodeWritesDropped: {
-		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file on each host. " +
-			"For mosaik.meta, check whether deleted run-time collections exist again. Members in " +
-			"memory save no state; a program with its own state machine finds the commands in Group.Divergences until it restarts.",
+		Action: "Repeat the missing writes. If the note names a saved copy, find them there, and then delete the copy on each host. " +
+			"In memory, a program with its own state machine finds them in Group.Divergences until it restarts. " +
+			"For mosaik.meta, check whether deleted run-time collections exist again. The note expires after 24 hours.",
 	},
 	status.CodeOlderHistory: {
 		Action: "Stop the hosts that started empty, and move their data directories away. Recover the older history if it has " +
@@ -473,7 +473,7 @@ var advice = map[status.Code]Advice{
 			"and check that the items have the field of OrderBy.",
 	},
 	status.CodeSourcesNearLimit: {
-		Action: `List the sources with "mosaik KIND sources NETWORK NAME", and delete those of finished producers; see "mosaik KIND delete-source --help".`,
+		Action: `List the sources with "mosaik KIND sources NETWORK NAME", and delete the sources of finished producers; see "mosaik KIND delete-source --help".`,
 	},
 	status.CodeHandlerOverdue: {
 		Action: "The node's log names the jobs. Make the handler return when its context is done, and restart the program to release them.",
