@@ -151,6 +151,9 @@ func (v view) hasMetastore() bool {
 
 func (v view) isLeader() bool { return v.Role == "leader" }
 
+// suspectsRollback reports whether the member has started from an old store, and a history without a quorum has removed it.
+func (v view) suspectsRollback() bool { return strings.Contains(v.Reason, "if you have rolled back") }
+
 func (v view) diverged() bool { return slices.Contains(v.NoteCodes, CodeStateDiverged) }
 
 // selfReported reports whether a diverged member has a note of its own with the given report.
@@ -179,6 +182,10 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 	// An old member does not know of the restore, and would recommend a recovery.
 	if i := slices.IndexFunc(views, func(v view) bool { return v.Code == CodeRestoreBlocked }); i >= 0 && !g.Online && !g.Replaced && first.Failed == "" {
 		g.Reason, g.Code = views[i].Reason, CodeRestoreBlocked
+	}
+	// A member that has outlived a rollback does not know of it, and would recommend a recovery that keeps the later writes.
+	if i := slices.IndexFunc(views, view.suspectsRollback); i >= 0 && g.Code == CodeQuorumLost {
+		g.Reason = views[i].Reason
 	}
 	if first.Failed != "" {
 		g.Online, g.Reason = false, first.Failed
