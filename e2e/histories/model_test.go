@@ -188,6 +188,8 @@ func (r *run) servesAsPromised(g group) bool {
 		// checkWrites counts these.
 	case someServe && g == theLock && all(failing, o.isLockRemnant):
 		o.outcomes[lockRemnant] = true
+	case o.awaitsRetiredHost(g):
+		o.outcomes[awaitsRetired] = true
 	case o.hasSplitLogs(g):
 		o.outcomes[splitByOldDisk] = true
 	default:

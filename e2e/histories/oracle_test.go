@@ -25,6 +25,7 @@ const (
 	keptApart          outcome = "write kept in a second history, which waits for an operator"
 	quorumDestroyed    outcome = "a group waits for an operator, because the data of a quorum is lost"
 	yieldsToRemnant    outcome = "a group waits for an operator, because it is in conflict with a history that prevails but cannot serve"
+	awaitsRetired      outcome = "a new group waits for an operator, because a node has missed the departure of a member on disk"
 	splitByOldDisk     outcome = "members disagree or stall after an old disk that no reachable peer could recognize"
 	lockRemnant        outcome = "the lock serves, except on the members that are left of a history without a quorum"
 	lockOnOldDisk      outcome = "two lock holders: an old disk returned, and no reachable peer could recognize it"

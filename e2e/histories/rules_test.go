@@ -40,6 +40,7 @@ type contact struct {
 	since   time.Time      // zero while the host is unreachable
 	last    time.Time      // when it was last reachable
 	member  map[group]bool // it was then known as a member of a history, and has not departed since
+	left    bool           // it was reachable when it announced its departure
 }
 
 // observeContacts updates the views of the running processes.
@@ -78,8 +79,26 @@ func (o *oracle) departs(h *host) {
 	for _, v := range o.views {
 		if c := v.contacts[h]; c != nil {
 			clear(c.member)
+			c.left = !c.since.IsZero()
 		}
 	}
+}
+
+// awaitsRetiredHost reports whether a group that has never had a history waits for a host on disk whose departure a node has missed.
+// That node cannot know that the store lacks the group, so only an operator can declare the host lost.
+func (o *oracle) awaitsRetiredHost(g group) bool {
+	if len(o.origins[g]) > 0 {
+		return false
+	}
+	for _, v := range o.views {
+		for peer, c := range v.contacts {
+			namesPeer := func(h *host) bool { return h.isMember() && strings.Contains(h.advice(g), "member "+peer.String()+" ") }
+			if peer.dir != "" && !peer.running() && !c.left && slices.ContainsFunc(o.hosts, namesPeer) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // seedsOf returns the other hosts that a running host has dialed since its start.
