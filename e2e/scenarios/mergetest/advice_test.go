@@ -105,7 +105,7 @@ func TestAdviceKeepsDrainedOriginal(t *testing.T) {
 				if !united(original) || replacements[0].status().Online {
 					l.Errorf("the original is online: %v; the other history: %v", united(original), replacements[0].status().Online)
 				}
-				facts := regexp.MustCompile(fmt.Sprintf(`%s is 1h[^;]* old and has up to %d writes of its own, and %s is (\d+m ?)?(\d+s)? old and has up to 2 writes`,
+				facts := regexp.MustCompile(fmt.Sprintf(`%s is 1h[^;]* old and has up to %d unique writes, and %s is (\d+m ?)?(\d+s)? old and has up to 2 unique writes`,
 					kept, original[0].status().Committed, dropped))
 				for _, h := range []*host{original[0], replacements[0]} {
 					note := h.status().Note
@@ -141,5 +141,24 @@ func TestConsentDependsOnLoser(t *testing.T) {
 		l.orderMerge(stored, groups.KeepHistory(volatile.history()))
 		l.awaitState(kept, l.hosts...)
 		l.wantCopy(saved, stored)
+	})
+}
+
+// A history on disk needs that consent too if its store cannot save a copy. Both sides know that.
+func TestConsentWithoutArchive(t *testing.T) {
+	runLab(t, kindJournal, func(l *lab) {
+		l.useNoPolicy()
+		stored, bare := l.bootstrap(1, onDisk)[0], l.bootstrap(1, noArchive)[0]
+		kept := state{}.after(l.kind, l.write(stored, series(put, "stored", 3)...)...)
+		l.write(bare, series(put, "bare", 2)...)
+		l.heal()
+		l.awaitConflict()
+		keep := groups.KeepHistory(stored.history())
+		for _, h := range l.hosts {
+			l.wantCommands(h.status().Note, stored.history()+" --drop-writes --yes", bare.history()+" --yes")
+			l.wantCommands(l.wantRefused(h, keep), stored.history()+" --drop-writes --yes")
+		}
+		l.orderMerge(stored, keep, groups.DropWrites())
+		l.awaitState(kept, l.hosts...)
 	})
 }
