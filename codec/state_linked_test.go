@@ -244,6 +244,26 @@ func TestUndecodablePartsOfState(t *testing.T) {
 	}
 }
 
+// wipedSecret has a registered decoder that erases its input.
+type wipedSecret struct{ text string }
+
+func init() {
+	marshal := func(w *wipedSecret) ([]byte, error) { return []byte(w.text), nil }
+	codec.Register[wipedSecret]("wiping", marshal, func(src []byte, w *wipedSecret) error {
+		w.text = string(src)
+		clear(src)
+		return nil
+	})
+}
+
+// A snapshot decodes each opaque part as a check, which must not change the bytes that it saves.
+func TestDecoderCannotChangeSnapshot(t *testing.T) {
+	saved, err := saveIn(stateform.Exact, &[]wipedSecret{{"secret"}})
+	if err != nil || !strings.HasSuffix(saved, "secret") {
+		t.Errorf("got %q, %v", saved, err)
+	}
+}
+
 func TestDeepMessageInState(t *testing.T) {
 	deep := new(structpb.Struct)
 	for range 100 {
