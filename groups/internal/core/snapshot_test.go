@@ -98,6 +98,28 @@ func TestOfferedSnapshot(t *testing.T) {
 	}
 }
 
+// A receiver must not take the root of a snapshot for the agreed one if the log has another.
+func TestSnapshotWithOtherRoot(t *testing.T) {
+	t.Parallel()
+	type outcome struct{ diverged, offered, unverifiable bool }
+	for name, x := range map[string]struct {
+		root      Root
+		mayDiffer bool
+		want      outcome
+	}{
+		"agreed root":               {Root{1}, true, outcome{offered: true}},
+		"other root, may differ":    {Root{2}, true, outcome{offered: true, unverifiable: true}},
+		"other root, must be equal": {Root{2}, false, outcome{diverged: true}},
+	} {
+		s := &snapshots{env: newEnv()}
+		s.add(snapshot{index: 10})
+		s.onWritten(1, x.root, x.mayDiffer)
+		s.agree(10, Root{1})
+		sn := s.offer(11, false)
+		expect(t, name, outcome{len(s.out.Diverged) > 0, sn != nil, sn != nil && sn.unverifiable()}, x.want)
+	}
+}
+
 // A sent snapshot times out if its receiver does not report soon or makes no progress for a long time.
 func TestSentSnapshotTimesOut(t *testing.T) {
 	t.Parallel()
