@@ -54,6 +54,8 @@ type reader struct {
 	alias bool
 	// linked is true if the input has the linked encoding of states.
 	linked bool
+	// mapEnds caches the end of each map that has been skipped, by its start, unless it is nil.
+	mapEnds map[int]int
 	// restorer is nil unless the input is a saved state.
 	restorer *restorer
 }

@@ -126,5 +126,8 @@ func withRegisterAdvice(err error, t reflect.Type) error {
 // registerAdvice is the remedy for a type that has no suitable encoding. It suggests no format, because encoding/json would silently
 // omit unexported fields.
 func registerAdvice(t reflect.Type) string {
+	if t.PkgPath() == "time" { // Register rejects it
+		return "store a string instead, such as the name of a time zone"
+	}
 	return fmt.Sprintf("give the type a codec, as in codec.Register[%v](name, marshal, unmarshal)", t)
 }

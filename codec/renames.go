@@ -34,8 +34,11 @@ func CheckRenames(writer, reader string) error {
 		return nil
 	}
 	// A stream truncates the reason for a rejection, so the text is short.
-	return fmt.Errorf("%w: field %s is not read, and %s would be zero; give the renamed field the tag `mosaik:%q` or `mosaik:%q`, "+
-		"or declare both fields in one type", ErrIncompatible, unread, unwritten, lastName(unread), lastName(unwritten))
+	remedy := "let one type declare, set and read both fields"
+	if lastName(unread) != lastName(unwritten) { // otherwise the field has moved to another struct
+		remedy = fmt.Sprintf("give the renamed field the tag `mosaik:%q` or `mosaik:%q`, or %s", lastName(unread), lastName(unwritten), remedy)
+	}
+	return fmt.Errorf("%w: field %s is not read, and %s would be zero; %s", ErrIncompatible, unread, unwritten, remedy)
 }
 
 // extraField returns the path of the first field of s that other lacks, or an empty string. It ignores the markers of MarkRawJSON.

@@ -14,7 +14,7 @@ import (
 func TestCheckRenames(t *testing.T) {
 	for _, c := range []struct{ writer, reader, want string }{
 		{"{ID u8, Cents i64}", "{ID u8, Amount i64}", "field Cents is not read, and Amount would be zero; give the renamed field the tag " +
-			"`mosaik:\"Cents\"` or `mosaik:\"Amount\"`, or declare both fields in one type"},
+			"`mosaik:\"Cents\"` or `mosaik:\"Amount\"`, or let one type declare, set and read both fields"},
 		{"{Old u8, Items []?{ID u8, Cents i64}}", "{Items []{ID u8, Amount i64}}", "field Items[].Cents is not read, and Items[].Amount would"},
 		{"{ID u8, Base {Name string, Cents i64}}", "{ID u8, Cents i64, Base {Name string}}", "field Base.Cents is not read, and Cents would"},
 		{"{Rate f32, Cents i64}", "{Rate f64, Amount i64}", "Cents"}, // compatible in only one direction

@@ -141,7 +141,12 @@ func (r *reader) skipElems(n int, elem *shape, depth int) (zero bool, err error)
 }
 
 func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
+	first := r.pos
 	n, err := r.readMapLen(s)
+	if end, ok := r.mapEnds[first]; ok {
+		r.pos = end
+		return n == 0, nil
+	}
 	var last []byte
 	for i := 0; i < n && err == nil; i++ {
 		start := r.pos
@@ -154,6 +159,9 @@ func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
 		}
 		last = key
 		_, err = r.skip(s.elem, depth)
+	}
+	if r.mapEnds != nil && err == nil {
+		r.mapEnds[first] = r.pos
 	}
 	return n == 0, err
 }

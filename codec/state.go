@@ -21,8 +21,8 @@ import (
 //     interfaces may be nested 65,536 levels deep without a pointer.
 //   - A time keeps its zone, or its offset if the host that restores it cannot load the zone.
 //
-// A restore makes separate copies of a map or a slice that occurs twice, and for a pointer to a field or an element of another
-// value. If such a pointer leads to a cycle, the state cannot be saved.
+// A pointer may refer to the variable or to its fields. A restore makes separate copies of a map or a slice that occurs twice, and for
+// a pointer into a slice or into the value of another pointer. If such a pointer leads to a cycle, the state cannot be saved.
 //
 // Equal values with the same sharing and zones are saved as equal bytes. If a value needs none of the above, that also holds for
 // versions of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other
@@ -91,7 +91,7 @@ func (s *State) Freeze() (io.WriterTo, error) {
 		forms: [stateform.Forms]func() ([]byte, error){
 			stateform.Exact:    once(f.saveExact),
 			stateform.Portable: once(f.savePortable),
-			stateform.Digest:   once(func() ([]byte, error) { return f.digest(), nil }),
+			stateform.Digest:   once(f.checkedDigest),
 		},
 	}, nil
 }
@@ -112,12 +112,14 @@ func (f *frozenState) WriteTo(w io.Writer) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	request.MayDiffer = f.mayDiffer || bytes.HasPrefix(saved, []byte(linkedFormat)) // that format depends on the version of the type
+	if f.mayDiffer || bytes.HasPrefix(saved, []byte(linkedFormat)) { // that format depends on the version of the type
+		request.MayDiffer = true
+	}
 	return bytes.NewReader(saved).WriteTo(w)
 }
 
-// Restore replaces the value of the variable with a saved state, which another version of the type may have written. The rules are
-// those of [Resolve] and [Former], but Restore returns an [ErrLoss] rather than drop a field that has data. Fields that the saved
+// Restore replaces the value of the variable with a saved state, which another version of the type may have written. It follows
+// [Resolve] and [Former], but Restore returns an [ErrLoss] rather than drop a field that has data. Fields that the saved
 // state does not use become zero, and excluded fields of the variable keep their values. No map is nil afterwards, except inside a
 // type that has its own encoding.
 //
@@ -154,11 +156,12 @@ func (s *State) Restore(from io.Reader) error {
 	for _, step := range s.prog.steps {
 		reflect.NewAt(step.shape.typ, unsafe.Add(s.variable, step.offset)).Elem().SetZero()
 	}
-	read := readTree
 	if isLinked {
-		read = readLinked
+		err = readLinked(&r, root, place{own.root, s.variable})
+	} else {
+		err = readTree(&r, root, s.variable)
 	}
-	if err := read(&r, root, s.variable); err != nil {
+	if err != nil {
 		return r.wrapError(own.typ, err)
 	}
 	initialize(own.root, s.variable, isLinked)

@@ -284,7 +284,7 @@ func TestSnapshotRestoresOrFails(t *testing.T) {
 	})
 }
 
-// unshare gives some pointers of v a copy of their own, and changes the zones of times.
+// unshare gives some pointers of v a separate copy, and changes the zones of times.
 func unshare(t *rapid.T, v reflect.Value, depth int) {
 	switch typ := v.Type(); {
 	case typ == timeType:
@@ -310,11 +310,14 @@ func unshare(t *rapid.T, v reflect.Value, depth int) {
 func TestComparedForms(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		typ := drawStateType(t)
-		state, _ := drawState(t, typ)
+		state, mustFail := drawState(t, typ)
 		other, _ := drawState(t, typ)
-		digest, _ := saveAs(t, state, stateform.Digest)
+		digest, err := saveAs(t, state, stateform.Digest)
+		if mustFail != (err != nil) {
+			t.Fatalf("%s: got %v", textOf(state, true), err)
+		}
 		otherDigest, _ := saveAs(t, other, stateform.Digest)
-		if textOf(state, false) != textOf(other, false) && bytes.Equal(digest, otherDigest) {
+		if !mustFail && textOf(state, false) != textOf(other, false) && bytes.Equal(digest, otherDigest) {
 			t.Fatalf("equal digests for\n%s\n%s", textOf(state, true), textOf(other, true))
 		}
 		portable, err := saveAs(t, state, stateform.Portable)

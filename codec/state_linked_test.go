@@ -66,7 +66,7 @@ func TestLinkedStateFormat(t *testing.T) {
 	node := &listNode{N: 1}
 	node.Next = node
 	want := "mosaik state 2\n\x37{Head ?{N i64, Next #1}, Due time, Keys map[string]?#2}" +
-		"\x01\x00\x01X\x78" + "\x0b\x04\x02\x80\x80\x80\x80\x04\x01\x01\xff\x04" + "\x02\x02\x04"
+		"\x01\x00\x01X\x78\x00" + "\x0b\x04\x02\x80\x80\x80\x80\x04\x01\x01\xff\x04" + "\x02\x02\x04"
 	v := state{Head: node, Due: time.Unix(1, 0).In(time.FixedZone("X", 60)), Keys: map[string]*listNode{"\xff": node}}
 	if got := string(save(t, &v)); got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -104,7 +104,7 @@ func TestNestingWithoutPointers(t *testing.T) {
 	chain := func(levels int) *mapTrie {
 		trie := mapTrie{}
 		for range levels - 1 {
-			trie = mapTrie{'a': trie}
+			trie = mapTrie{'a': trie, 'b': nil}
 		}
 		return &trie
 	}
@@ -126,22 +126,56 @@ func TestNestingWithoutPointers(t *testing.T) {
 }
 
 func TestCycleThroughInteriorPointer(t *testing.T) {
+	type list struct{ Len, Sentinel listNode }
 	type state struct {
-		Len      int
-		Sentinel listNode
-		Nodes    []listNode
+		List  *list
+		Nodes []listNode
 	}
-	field, element := state{}, state{Nodes: make([]listNode, 1)}
-	field.Sentinel.Next = &field.Sentinel
+	field, element := state{List: new(list)}, state{Nodes: make([]listNode, 1)}
+	field.List.Sentinel.Next = &field.List.Sentinel
 	element.Nodes[0].Next = &element.Nodes[0]
 	for _, v := range []*state{&field, &element} {
-		_, err := saveIn(stateform.Exact, v)
-		checkErrorText(t, err, codec.ErrValue, "let that value hold a *codec_test.listNode")
+		for _, form := range []stateform.Form{stateform.Exact, stateform.Digest} {
+			_, err := saveIn(form, v)
+			checkErrorText(t, err, codec.ErrValue, "let that value hold a *codec_test.listNode")
+		}
 	}
+	type slot struct{ Self **slot }
+	slots := []*slot{{}}
+	slots[0].Self = &slots[0]
+	_, err := saveIn(stateform.Exact, &slots)
+	checkErrorText(t, err, codec.ErrValue, "a cycle of pointers")
 	// v0.15 has saved such a pointer as a copy.
 	readOnly := state{Nodes: []listNode{{N: 7}}}
-	readOnly.Sentinel = listNode{Prev: &readOnly.Nodes[0], Next: &readOnly.Nodes[0]}
+	readOnly.List = &list{Sentinel: listNode{Prev: &readOnly.Nodes[0], Next: &readOnly.Nodes[0]}}
 	if got := restored[state](t, &readOnly); !reflect.DeepEqual(*got, readOnly) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestPointersIntoTheVariable(t *testing.T) {
+	type side struct {
+		Len      int
+		Sentinel listNode
+	}
+	type state struct {
+		Root  listNode
+		Sides [2]side
+		Best  *int
+	}
+	v := state{Sides: [2]side{1: {Len: 3}}}
+	v.Best = &v.Sides[1].Len
+	if got := restored[state](t, &v); got.Best != &got.Sides[1].Len || *got.Best != 3 {
+		t.Errorf("got %+v", got)
+	}
+	checkErrorText(t, restore(save(t, &v), new(struct {
+		Sides [2]*side
+		Best  *int
+	})), codec.ErrLoss, "pointer to the field Sides.1.Len")
+	v.Root.Next = &listNode{N: 1, Prev: &v.Root}
+	v.Sides[1].Sentinel.Next = &v.Sides[1].Sentinel
+	got := restored[state](t, &v)
+	if got.Root.Next.Prev != &got.Root || got.Sides[1].Sentinel.Next != &got.Sides[1].Sentinel || !bytes.Equal(save(t, got), save(t, &v)) {
 		t.Errorf("got %+v", got)
 	}
 }

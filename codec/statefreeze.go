@@ -24,7 +24,7 @@ type frozen struct {
 	shares bool
 }
 
-// frozenObject is an object of a frozen state. Its data and its targets start where those of the previous object end.
+// frozenObject is an object of a frozen state. Its data and its targets follow the previous object's.
 type frozenObject struct {
 	shape               *shape
 	address             uintptr
@@ -219,7 +219,7 @@ func (f *freezer) appendSlice(dst []byte, elem *shape, v *sliceHeader, depth int
 		return nil, errTooManyEmpty
 	case elem.min == 0 || v.len == 0:
 		return dst, nil
-	case f.hasPointers && (elem.kind == kStruct || elem.kind == kArray):
+	case f.hasPointers && kOption <= elem.kind && elem.kind <= kUnion: // these kinds can lead to a cycle
 		f.arrays = append(f.arrays, extent{start: uintptr(v.data), size: uintptr(v.len) * elem.typ.Size()})
 	}
 	return f.appendElems(dst, elem, v.data, v.len, depth)

@@ -46,18 +46,19 @@ type extent struct {
 	object      *shape // nil for a slice
 }
 
-// checkCycles returns an error if a pointer that leads to a cycle points into another value, as to the sentinel of a list that
-// is a field of the list. A restore would separate the two, and a loop that ends at the sentinel would never end. Only an object
-// that leads to a cycle can contain such a value.
+// checkCycles returns an error if a pointer that leads to a cycle points into a slice or into another object than the variable, as to
+// the sentinel of a list. A restore would separate the two, and a loop would never reach the sentinel. Only an object that leads to a
+// cycle can contain such a value.
 func (f *frozen) checkCycles() error {
 	_, infinite := f.sortObjects()
 	if len(infinite) == 0 {
 		return nil
 	}
-	all := slices.Clone(f.arrays)
+	all, homes := slices.Clone(f.arrays), f.findHomes()
 	for _, i := range infinite {
-		o := &f.objects[i]
-		all = append(all, extent{o.address, o.shape.typ.Size(), o.shape})
+		if o := &f.objects[i]; homes[int(i)] == "" {
+			all = append(all, extent{o.address, o.shape.typ.Size(), o.shape})
+		}
 	}
 	// A value follows those that contain it. The sort is stable, so an only element follows its slice.
 	slices.SortStableFunc(all, func(a, b extent) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.size, a.size)) })

@@ -15,7 +15,7 @@ import (
 // Each value that a pointer refers to is an object, which is encoded once and separately. Pointers can therefore share it,
 // and a chain of them needs no recursion. The variable itself is object zero.
 
-// link says where the value of a pointer or an interface is.
+// link locates the value of a pointer or an interface.
 type link uint32
 
 const (

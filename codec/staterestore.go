@@ -16,12 +16,12 @@ import (
 // the type adds.
 const maxReadDepth = 2 * maxStateDepth
 
-// unmarshalSavedProto has no limit of its own for the nesting, because the program has built the message.
+// unmarshalSavedProto accepts a deep message, because the program has built the message.
 var unmarshalSavedProto = proto.UnmarshalOptions{RecursionLimit: maxStateDepth}
 
 var errLink = errors.New("reference to an object or a zone that does not exist")
 
-// restorer reads the parts of a saved state that differ from those of a message.
+// restorer reads the parts of a saved state that are encoded differently in a message.
 type restorer struct {
 	// The fields are empty for a state in treeFormat.
 	zones   []*time.Location
@@ -47,27 +47,47 @@ func readTree(r *reader, root *shape, p unsafe.Pointer) error {
 	return r.finish(r.readSteps(root.steps, p, maxReadDepth))
 }
 
-// readLinked reads the rest of a state in linkedFormat into the value at p.
-func readLinked(r *reader, root *shape, p unsafe.Pointer) error {
-	x := &restorer{zones: []*time.Location{time.UTC}, pending: []pendingObject{{0, place{root, p}}}}
+// readLinked reads the rest of a state in linkedFormat into the variable.
+func readLinked(r *reader, root *shape, variable place) error {
+	x := &restorer{zones: []*time.Location{time.UTC}, pending: []pendingObject{{0, place{root, variable.at}}}}
+	x.made = map[madeKey]unsafe.Pointer{{0, root.typ}: variable.at}
 	count, err := r.uvarint(math.MaxInt32)
 	for ; count > 0 && err == nil; count-- {
 		var z zone
 		z, err = r.readZone()
 		x.zones = append(x.zones, z.location())
 	}
+	if err == nil {
+		count, err = r.uvarint(math.MaxInt32)
+	}
+	for ; count > 0 && err == nil; count-- {
+		err = x.readHome(r, variable)
+	}
 	for err == nil && r.remaining() > 0 {
 		var object []byte
 		object, err = r.readPrefixed()
 		x.objects = append(x.objects, object)
 	}
-	x.made = make(map[madeKey]unsafe.Pointer, len(x.objects))
-	x.made[madeKey{0, root.typ}] = p
 	for err == nil && len(x.pending) > 0 {
 		next := x.pending[len(x.pending)-1]
 		x.pending = x.pending[:len(x.pending)-1]
 		err = x.readObject(next.object, next.place, maxReadDepth)
 	}
+	return err
+}
+
+// readHome reads the number and the path of an object that is a part of the variable. The variable's own encoding has its value.
+func (x *restorer) readHome(r *reader, variable place) error {
+	object, err := r.uvarint(math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	path, err := r.readPrefixed()
+	if err != nil {
+		return err
+	}
+	home, err := variable.partAt(string(path))
+	x.made[madeKey{int(object), home.shape.typ}] = home.at
 	return err
 }
 

@@ -44,7 +44,7 @@ func (f *frozen) unfold() ([]byte, error) {
 	return w.out, err
 }
 
-// appendLinked appends the zones and then the objects. usages has the usage of each shape.
+// appendLinked appends the zones, the homes and the objects. usages has the usage of each shape.
 func (f *frozen) appendLinked(dst []byte, usages map[*shape]*usage) ([]byte, error) {
 	w := rewriter{f, make([]byte, 0, len(f.data)+len(f.objects)), usages, newNumbering(len(f.objects)), newNumbering(1 + len(f.zones))}
 	for i := 0; i < len(w.newObjects.old); i++ {
@@ -58,6 +58,13 @@ func (f *frozen) appendLinked(dst []byte, usages map[*shape]*usage) ([]byte, err
 	dst = appendUvarint(dst, uint64(len(zones)))
 	for _, z := range zones {
 		dst = f.zones[z-1].append(dst)
+	}
+	homes := f.findHomes()
+	dst = appendUvarint(dst, uint64(len(homes)))
+	for number, object := range w.newObjects.old {
+		if path, ok := homes[object]; ok {
+			dst = appendText(appendUvarint(dst, uint64(number)), path)
+		}
 	}
 	return append(dst, w.out...), nil
 }
@@ -169,13 +176,16 @@ func (w *rewriter) copyMap(r *reader, s *shape, depth int) error {
 		}
 		return nil
 	}
-	if !w.keepsLinks() || n <= 1 { // sorting reads the entries twice, which would be slow in a chain of maps
+	if !w.keepsLinks() || n <= 1 {
 		for range n {
 			if err := copyEntry(); err != nil {
 				return err
 			}
 		}
 		return nil
+	}
+	if isDeep := maxReadDepth-depth > MaxDepth; isDeep && r.mapEnds == nil { // each level would skip all levels below it
+		r.mapEnds = map[int]int{}
 	}
 	entries := make([]mapEntry, n)
 	for i := range entries {

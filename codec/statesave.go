@@ -12,13 +12,14 @@ const (
 	// treeFormat continues with a value in the postcard format. A state has this format whenever it loses nothing in it, because
 	// v0.15 reads no other, and because all versions of the type then write the same bytes.
 	treeFormat = "mosaik state 1\n"
-	// linkedFormat continues with the number of zones, the zones, and the objects in the linked encoding, each prefixed with its length.
+	// linkedFormat continues with the list of zones, the list of the numbers and paths of the objects that are parts of the variable,
+	// and the objects in the linked encoding, each prefixed with its length.
 	linkedFormat = "mosaik state 2\n"
 )
 
 // saveExact returns the saved state that loses nothing.
 func (f *frozen) saveExact() ([]byte, error) {
-	if !f.shares && len(f.zones) == 0 {
+	if !f.shares && len(f.zones) == 0 && len(f.findHomes()) == 0 {
 		if saved, err := f.saveTree(); !needsLinkedFormat(err) {
 			return saved, err
 		}
@@ -66,14 +67,14 @@ func (f *frozen) saveTree() ([]byte, error) {
 	return conv.out, err
 }
 
-// saveLinked returns the state in linkedFormat.
-func (f *frozen) saveLinked() ([]byte, error) {
+// check returns the usage of each shape, or an error if the state could not be restored.
+func (f *frozen) check() (map[*shape]*usage, error) {
 	if err := f.checkCycles(); err != nil {
 		return nil, err
 	}
 	// An object can be at several positions, so all positions of a type have the same usage.
-	root, usages := f.objects[0].shape, map[*shape]*usage{}
-	for _, s := range reachable(root, nil, map[*shape]bool{}) {
+	usages := map[*shape]*usage{}
+	for _, s := range reachable(f.objects[0].shape, nil, map[*shape]bool{}) {
 		usages[s] = nil
 	}
 	for i, o := range f.objects {
@@ -82,7 +83,25 @@ func (f *frozen) saveLinked() ([]byte, error) {
 			return nil, inObject(i, o.shape, err)
 		}
 	}
-	out, _, err := startSaved(linkedFormat, usages[root].usedShape(keepLayout), 0)
+	return usages, nil
+}
+
+// checkedDigest returns the digest of a state that can be saved. A group in memory takes no snapshot until a member needs one, so only
+// its comparisons can report a fault before that.
+func (f *frozen) checkedDigest() ([]byte, error) {
+	if _, err := f.check(); err != nil {
+		return nil, err
+	}
+	return f.digest(), nil
+}
+
+// saveLinked returns the state in linkedFormat.
+func (f *frozen) saveLinked() ([]byte, error) {
+	usages, err := f.check()
+	if err != nil {
+		return nil, err
+	}
+	out, _, err := startSaved(linkedFormat, usages[f.objects[0].shape].usedShape(keepLayout), 0)
 	if err != nil {
 		return nil, err
 	}

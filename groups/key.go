@@ -232,7 +232,7 @@ func (k Key) validate() error {
 		return errors.New("the key is the zero value")
 	case k.invalidLabel != "":
 		return fmt.Errorf("the label %+q of Key.Derive is not normalized, so it could name the group of another label; "+
-			"Derive(%+q) opens the existing data of that group, and DeriveBytes gives each binary id its own group",
+			"Derive(%+q) opens the existing data of that group, and DeriveBytes gives each binary id its own, new group",
 			k.invalidLabel, input.Text(k.invalidLabel))
 	default:
 		return nil

@@ -196,7 +196,7 @@ func TestRenamedFieldIsRejected(t *testing.T) {
 		Price  int32
 	}
 	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		checkRejected[oldQuote, untagged](t, net, "new consumer", "the tag `mosaik:\"Cents\"` or `mosaik:\"Price\"`, or declare both fields in one type")
+		checkRejected[oldQuote, untagged](t, net, "new consumer", "the tag `mosaik:\"Cents\"` or `mosaik:\"Price\"`, or let one type declare, set and read both fields")
 		checkRejected[untagged, oldQuote](t, net, "new producer", "field Price is not read, and Cents would be zero")
 	})
 }

@@ -77,6 +77,13 @@ func TestRolloutOfSharedState(t *testing.T) {
 			t.Errorf("%s has restored copies after the roll-out: %v", n.name, ids)
 		}
 	}
+	// An old node that joins now needs a snapshot in its own format.
+	late := c.start(previousRelease, "late", false)
+	orders(late)
+	if report := late.Ask("verify-book"); strings.Contains(report, "diverged") {
+		t.Error(report)
+	}
+
 	logs, _ := filepath.Glob(filepath.Join(t.ArtifactDir(), "*.log"))
 	var all string
 	for _, file := range logs {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/machinetest"
@@ -124,6 +125,23 @@ func TestUndecodablePartKeepsLog(t *testing.T) {
 			c.restart(i)
 			if got := c.read(i); !strings.Contains(got, `99 "bad"`) {
 				c.Errorf("member %d has %q", i, got)
+			}
+		}
+	})
+}
+
+// No snapshot is due in memory, so the comparison must report the fault while an operator can still repair it.
+func TestUndecodablePartIsReportedInMemory(t *testing.T) {
+	simulate(t, false, func(c *cluster) {
+		c.do(opening...)
+		c.grow()
+		for _, name := range []string{"bad", "bob"} {
+			c.do(command{Key: binaryKey, Fill: 1, Trader: name})
+			time.Sleep(time.Minute)
+			for _, m := range c.members[:voters] {
+				if note := m.Status().Note; strings.Contains(note, "cannot decode its own output") != (name == "bad") {
+					c.Errorf("with the trader %s, the note is %q", name, note)
+				}
 			}
 		}
 	})

@@ -195,8 +195,8 @@ func (ms *markers) force() {
 		return
 	}
 	for _, sn := range ms.r.snapshots.all {
-		if sn.invalid || !sn.inheritedFrom.IsZero() {
-			continue // a snapshot of a parent history serves only for restarts
+		if sn.invalid || !sn.inheritedFrom.IsZero() || ms.r.snapshots.mayBeUnreadable(sn) {
+			continue // such a snapshot serves at most for restarts
 		}
 		// Raft ignores a snapshot that does not list its receiver, and the receiver needs all entries that follow the snapshot.
 		if covers(sn.conf, ms.conf) && sn.index+1 >= first {

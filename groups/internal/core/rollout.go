@@ -3,10 +3,10 @@ package core
 import "github.com/mosaik-go/mosaik/groups/internal/wire"
 
 // rollout decides whether the driver must write states in a form that v0.15 reads. That form loses time zones and the sharing of
-// pointers, so it ends once no member may run that release.
+// pointers, so it is used only while a member may run that release.
 //
 // A member that is down could run any release. A member therefore keeps what it has concluded while it knew all members, and the driver
-// stores that. Members also tell each other, because one that joins during an outage cannot know all of them. The log is of no use here,
+// stores that. Members also notify each other, because one that joins during an outage cannot know all of them. The log is of no use here,
 // because v0.15 stops at an entry that it does not know.
 type rollout struct {
 	complete bool // no member runs v0.15
@@ -53,9 +53,7 @@ func (r *Replica) memberReleases() (hasOld, knowsAll bool) {
 	knowsAll = true
 	for _, row := range r.table.All() {
 		p := r.peers[row.Peer]
-		// A lost member must not delay the new form forever. A follower can time only the silence of a member that it has met.
-		isLost := (r.isLeader() || p != nil) && r.monitor.timedOut(row)
-		if row.Peer != r.cfg.Self && !isLost {
+		if row.Peer != r.cfg.Self {
 			hasOld, knowsAll = hasOld || p.isOld(), knowsAll && p.hasSentHello()
 		}
 	}

@@ -102,6 +102,7 @@ type snapshot struct {
 	proposed      uint64         // term in which this member proposed the root, or zero
 	forced        bool           // taken by this member alone, without a marker
 	mayDiffer     bool           // a root other than the agreed one is no fault
+	exact         bool           // it may have a form that v0.15 cannot read
 	trialOnly     bool           // forced only to test Restore, and dropped once it is written
 	replaces      bool           // it displaced a snapshot that was still being written
 	inheritedFrom wire.HistoryID // parent history, if inherited; then it is used only for restarts
@@ -157,6 +158,7 @@ func (s *snapshots) add(sn snapshot) *snapshot {
 	sn.id = s.newID()
 	sn.lastUsed = s.now
 	sn.loggedBytes = s.loggedBytes
+	sn.exact = s.rollout.complete
 	s.all = append(s.all, &sn)
 	return &sn
 }
@@ -173,7 +175,10 @@ func (s *snapshots) starved() bool {
 }
 
 // restore adds a snapshot that already has an ID.
-func (s *snapshots) restore(sn snapshot) { s.all = append(s.all, &sn) }
+func (s *snapshots) restore(sn snapshot) {
+	sn.exact = s.rollout.complete
+	s.all = append(s.all, &sn)
+}
 
 // find returns the snapshot with the given ID, or nil.
 func (s *snapshots) find(id uint64) *snapshot {
@@ -285,13 +290,16 @@ func (s *snapshots) checkRoot(sn *snapshot) {
 	}
 }
 
+// mayBeUnreadable reports whether a node of v0.15 has appeared since the snapshot was written in the form of this release.
+func (s *snapshots) mayBeUnreadable(sn *snapshot) bool { return sn.exact && s.rollout.portable }
+
 // offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
 // snapshot ends. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
 func (s *snapshots) offer(logFirst uint64, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
 		lastResort := stuck && sn.forced && sn.intact()
 		ready := sn.offerable() || lastResort
-		if ready && sn.index+1 >= logFirst {
+		if ready && !s.mayBeUnreadable(sn) && sn.index+1 >= logFirst {
 			return sn
 		}
 	}

@@ -50,7 +50,8 @@ func TestMoreThanMaxAbsent(t *testing.T) {
 			t.Run(fmt.Sprint(maxAbsent+further, " ", name), func(t *testing.T) {
 				var a absentees
 				peers := absentHosts(0, maxAbsent+further, like)
-				if !a.waits(two, peers...) || !a.waits(two, peers...) || len(a.peers) != maxAbsent {
+				first, again := a.waits(two, peers...), a.waits(two, peers...)
+				if !first || !again || len(a.peers) != maxAbsent {
 					t.Fatalf("the group starts, or %d peers are remembered", len(a.peers))
 				}
 				for _, p := range peers[:maxAbsent] { // they return without the group

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -54,6 +55,12 @@ func (l *loop) stateHashed(ev *transfer.Event) {
 		l.log.Warn("cannot compare this member's state with the other members", "err", ev.Err)
 	}
 	l.engine.Hashed(now, ev.ID, result)
+	// A group in memory takes no snapshot until a member needs one, which is too late to learn that the state cannot be saved.
+	if errors.Is(ev.Err, codec.ErrValue) {
+		l.snapshotWritten(ev.Err)
+	} else if f := l.State().SnapshotFailure; ev.Err == nil && f != nil && errors.Is(f.Err, codec.ErrValue) {
+		l.state.update(func(s *State) { s.SnapshotFailure = nil })
+	}
 }
 
 // reportComparison updates the status with the result of a comparison. It emits an event if this member has a new fault. A
