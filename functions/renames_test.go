@@ -47,7 +47,7 @@ func TestRenamedFieldInFunction(t *testing.T) {
 				t.Errorf("a renamed field in %s: got %v", part, err)
 				return
 			}
-			for _, want := range []string{part, "`mosaik:\"Cents\"`", "declare both fields"} {
+			for _, want := range []string{part, "`mosaik:\"Cents\"`", "declare, set and read both fields"} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("%q does not contain %q", err, want)
 				}
