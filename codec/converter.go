@@ -144,6 +144,9 @@ type conversion struct {
 	maxLen int
 	// key is true while a map key is converted.
 	key bool
+	// entries holds the entries of the maps that are being converted, outermost first. sorted is scratch space for sorting them.
+	entries []mapEntry
+	sorted  []byte
 }
 
 // newConversion returns a conversion that reads value and appends to dst.
@@ -287,7 +290,8 @@ func (conv *conversion) convertMap(s *shape, depth int) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	m := mapScratch{entries: make([]mapEntry, 0, n)}
+	first := len(conv.entries)
+	conv.entries = slices.Grow(conv.entries, n)
 	var last []byte
 	for i := range n {
 		start := conv.pos
@@ -307,8 +311,10 @@ func (conv *conversion) convertMap(s *shape, depth int) error {
 			return err
 		}
 		e.end = len(conv.out)
-		m.entries = append(m.entries, e)
+		conv.entries = append(conv.entries, e)
 	}
+	m := mapScratch{entries: conv.entries[first:], sorted: conv.sorted}
 	_, err = m.sort(conv.out)
+	conv.entries, conv.sorted = conv.entries[:first], m.sorted
 	return err
 }
