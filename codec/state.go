@@ -21,8 +21,8 @@ import (
 //     interfaces may be nested 65,536 levels deep without a pointer.
 //   - A time keeps its zone, or its offset if the host that restores it cannot load the zone.
 //
-// A pointer may refer to the variable or to its fields. A restore makes separate copies of a map or a slice that occurs twice, and for
-// a pointer into a slice or into the value of another pointer. If such a pointer leads to a cycle, the state cannot be saved.
+// A pointer to the variable, to a field, or to an element of an array or a slice points there again, and such a slice keeps its
+// capacity. A restore makes separate copies of a map or a slice that occurs twice.
 //
 // Equal values with the same sharing and zones are saved as equal bytes. If a value needs none of the above, that also holds for
 // versions of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other
@@ -153,9 +153,7 @@ func (s *State) Restore(from io.Reader) error {
 	}
 	// Unused fields take memory but no input, so the limit of maxInflation does not apply.
 	buildSteps(x.done)
-	for _, step := range s.prog.steps {
-		reflect.NewAt(step.shape.typ, unsafe.Add(s.variable, step.offset)).Elem().SetZero()
-	}
+	s.prog.root.clear(s.variable)
 	if isLinked {
 		err = readLinked(&r, root, place{own.root, s.variable})
 	} else {
@@ -166,4 +164,11 @@ func (s *State) Restore(from io.Reader) error {
 	}
 	initialize(own.root, s.variable, isLinked)
 	return nil
+}
+
+// clear sets the value at p to zero, except for its excluded fields.
+func (s *shape) clear(p unsafe.Pointer) {
+	for _, step := range s.steps {
+		reflect.NewAt(step.shape.typ, unsafe.Add(p, step.offset)).Elem().SetZero()
+	}
 }

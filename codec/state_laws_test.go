@@ -92,17 +92,27 @@ func drawStateType(t *rapid.T) reflect.Type {
 	return reflect.StructOf(fields)
 }
 
-// stateDrawer draws values whose pointers may be equal.
+// stateDrawer draws values whose pointers may be equal, and may point to fields and elements.
 type stateDrawer struct {
 	*rapid.T
 	pointers    map[reflect.Type][]reflect.Value
 	budget      int // of further pointers
 	undecodable bool
+	inCopy      bool // the value is drawn for a map or an interface, which will copy it
+}
+
+func (d *stateDrawer) drawIn(inCopy bool, v reflect.Value) {
+	defer func(was bool) { d.inCopy = was }(d.inCopy)
+	d.inCopy = inCopy
+	d.draw(v)
 }
 
 func (d *stateDrawer) upTo(n int) int { return rapid.IntRange(0, n).Draw(d.T, "choice") }
 
 func (d *stateDrawer) draw(v reflect.Value) {
+	if pointer := v.Addr(); !d.inCopy {
+		d.pointers[pointer.Type()] = append(d.pointers[pointer.Type()], pointer)
+	}
 	switch t := v.Type(); {
 	case d.upTo(5) == 5: // zero
 	case t == timeType:
@@ -115,7 +125,7 @@ func (d *stateDrawer) draw(v reflect.Value) {
 		v.Set(reflect.ValueOf(counted{byte(d.upTo(2))}))
 	case t == edgeType:
 		member := reflect.New([]reflect.Type{reflect.TypeFor[*vertex](), reflect.TypeFor[weight]()}[d.upTo(1)]).Elem()
-		d.draw(member)
+		d.drawIn(true, member)
 		v.Set(member)
 	case standardValues[t] != nil:
 		drawValue(d.T, v)
@@ -128,22 +138,24 @@ func (d *stateDrawer) draw(v reflect.Value) {
 		}
 		d.budget = max(d.budget-1, 0)
 		v.Set(reflect.New(t.Elem()))
-		d.pointers[t] = append(d.pointers[t], v.Elem().Addr())
-		d.draw(v.Elem())
+		d.drawIn(false, v.Elem())
 	case t.Kind() == reflect.Map:
 		v.Set(reflect.MakeMap(t))
 		for range d.upTo(3) {
 			key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
-			d.draw(key)
+			d.drawIn(true, key)
 			if !v.MapIndex(key).IsValid() {
-				d.draw(value)
+				d.drawIn(true, value)
 				v.SetMapIndex(key, value)
 			}
 		}
 	case t.Kind() == reflect.Slice:
 		n := d.upTo(3)
-		v.Set(reflect.MakeSlice(t, n, n))
-		fallthrough
+		v.Set(reflect.MakeSlice(t, n, n+d.upTo(1)))
+		isBytes := t.Elem().Kind() == reflect.Uint8 || t.Elem().Kind() == reflect.Int8
+		for i := range n {
+			d.drawIn(isBytes, v.Index(i))
+		}
 	case t.Kind() == reflect.Array:
 		for i := range v.Len() {
 			d.draw(v.Index(i))
@@ -181,6 +193,14 @@ func textOf(pointer reflect.Value, exact bool) string {
 func (s *stateText) write(v reflect.Value, depth int) {
 	s.WriteString("(")
 	defer s.WriteString(")")
+	if s.exact && v.CanAddr() && v.Type().Size() > 0 {
+		at := [2]any{v.Type(), v.Addr().UnsafePointer()}
+		if n, ok := s.numbers[at]; ok {
+			fmt.Fprint(s, "#", n)
+			return
+		}
+		s.numbers[at] = len(s.numbers)
+	}
 	switch t := v.Type(); {
 	case t == timeType && s.exact:
 		at := v.Interface().(time.Time)
@@ -195,13 +215,6 @@ func (s *stateText) write(v reflect.Value, depth int) {
 		fmt.Fprint(s, copied.Interface())
 	case t.Kind() == reflect.Interface && !v.IsNil():
 		fmt.Fprint(s, v.Elem().Type())
-		s.write(v.Elem(), depth)
-	case t.Kind() == reflect.Pointer && !v.IsNil() && s.exact && t.Elem().Size() > 0:
-		if n, ok := s.numbers[v.Interface()]; ok {
-			fmt.Fprint(s, "#", n)
-			return
-		}
-		s.numbers[v.Interface()] = len(s.numbers)
 		s.write(v.Elem(), depth)
 	case t.Kind() == reflect.Pointer && !v.IsNil():
 		if depth > 0 || s.exact {

@@ -66,7 +66,7 @@ func TestLinkedStateFormat(t *testing.T) {
 	node := &listNode{N: 1}
 	node.Next = node
 	want := "mosaik state 2\n\x37{Head ?{N i64, Next #1}, Due time, Keys map[string]?#2}" +
-		"\x01\x00\x01X\x78\x00" + "\x0b\x04\x02\x80\x80\x80\x80\x04\x01\x01\xff\x04" + "\x02\x02\x04"
+		"\x01\x00\x01X\x78\x00\x00" + "\x0b\x04\x02\x80\x80\x80\x80\x04\x01\x01\xff\x04" + "\x02\x02\x04"
 	v := state{Head: node, Due: time.Unix(1, 0).In(time.FixedZone("X", 60)), Keys: map[string]*listNode{"\xff": node}}
 	if got := string(save(t, &v)); got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -125,31 +125,66 @@ func TestNestingWithoutPointers(t *testing.T) {
 	checkErrorText(t, err, codec.ErrValue, "contains itself")
 }
 
-func TestCycleThroughInteriorPointer(t *testing.T) {
+func TestPointersIntoObjectsAndSlices(t *testing.T) {
 	type list struct{ Len, Sentinel listNode }
+	type book struct{ Orders []listNode }
 	type state struct {
+		Best  *listNode // precedes its container
 		List  *list
-		Nodes []listNode
+		Books map[string]book
 	}
-	field, element := state{List: new(list)}, state{Nodes: make([]listNode, 1)}
-	field.List.Sentinel.Next = &field.List.Sentinel
-	element.Nodes[0].Next = &element.Nodes[0]
-	for _, v := range []*state{&field, &element} {
-		for _, form := range []stateform.Form{stateform.Exact, stateform.Digest} {
-			_, err := saveIn(form, v)
-			checkErrorText(t, err, codec.ErrValue, "let that value hold a *codec_test.listNode")
-		}
-	}
-	type slot struct{ Self **slot }
-	slots := []*slot{{}}
-	slots[0].Self = &slots[0]
-	_, err := saveIn(stateform.Exact, &slots)
-	checkErrorText(t, err, codec.ErrValue, "a cycle of pointers")
-	// v0.15 has saved such a pointer as a copy.
-	readOnly := state{Nodes: []listNode{{N: 7}}}
-	readOnly.List = &list{Sentinel: listNode{Prev: &readOnly.Nodes[0], Next: &readOnly.Nodes[0]}}
-	if got := restored[state](t, &readOnly); !reflect.DeepEqual(*got, readOnly) {
+	orders := make([]listNode, 2, 5)
+	v := state{Best: &orders[1], List: new(list), Books: map[string]book{"a": {make([]listNode, 3)}, "b": {orders}, "c": {orders}}}
+	v.List.Sentinel.Next, v.Best.N, v.Best.Prev = &v.List.Sentinel, 7, &v.List.Len
+	got := restored[state](t, &v)
+	b, c := got.Books["b"].Orders, got.Books["c"].Orders
+	if got.List.Sentinel.Next != &got.List.Sentinel || got.Best != &b[1] || got.Best != &c[1] || got.Best.Prev != &got.List.Len {
 		t.Errorf("got %+v", got)
+	}
+	if cap(b) != 5 || !reflect.DeepEqual(*got, v) || !bytes.Equal(save(t, got), save(t, &v)) {
+		t.Errorf("got %+v with the capacity %d", got, cap(b))
+	}
+
+	type wider struct {
+		Note       string
+		Next, Prev *wider
+		N          int64
+	}
+	next := restored[struct {
+		Books map[string]struct{ Added, Orders []wider }
+		List  *struct{ Sentinel, Added, Len wider }
+		Best  *wider
+	}](t, &v)
+	if next.Best != &next.Books["b"].Orders[1] || next.Best.N != 7 || next.Best.Prev != &next.List.Len {
+		t.Errorf("another version of the type has %+v", next)
+	}
+}
+
+// Only the element leads to the object that has its slice.
+func TestPointerToChildOfUnlistedParent(t *testing.T) {
+	type family struct {
+		Parent   *family
+		Children []family
+	}
+	parent := &family{Children: make([]family, 1)}
+	child := &parent.Children[0]
+	child.Parent = parent
+	if got := *restored[*family](t, &child); got.Parent == nil || got != &got.Parent.Children[0] {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// Stored snapshots have this format.
+func TestFormatOfHomes(t *testing.T) {
+	type state struct {
+		Last *int
+		All  []int
+	}
+	v := state{All: append(make([]int, 0, 5), 1, 2)}
+	v.Last = &v.All[1]
+	want := "mosaik state 2\n\x16{Last ?i64, All []i64}\x00" + "\x05\x01\x02\x021." + "\x04\x00\x01\x02\x03" + "\x04\x04\x02\x02\x04" + "\x01\x04"
+	if got := string(save(t, &v)); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -350,7 +385,7 @@ func TestObjectsAtOneAddress(t *testing.T) {
 		Again *listNode
 	}
 	node := &listNode{N: 4}
-	if got := restored[state](t, &state{node, &node.N, &node.N, node}); got.Node != got.Again || got.N != got.M || *got.N != 4 {
+	if got := restored[state](t, &state{node, &node.N, &node.N, node}); got.Node != got.Again || got.N != got.M || got.N != &got.Node.N {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -18,8 +18,8 @@ type frozen struct {
 	targets []uint32
 	// zones holds the zones from number one on.
 	zones []zone
-	// arrays holds the memory of the slices that a pointer could point into.
-	arrays []extent
+	// slices holds the slices that are not empty, if the type has pointers.
+	slices []frozenSlice
 	// shares is set if an object has several pointers.
 	shares bool
 }
@@ -213,14 +213,15 @@ func (f *freezer) zoneNumber(t time.Time) int {
 }
 
 func (f *freezer) appendSlice(dst []byte, elem *shape, v *sliceHeader, depth int) ([]byte, error) {
+	offset := len(dst)
 	dst = appendUvarint(dst, uint64(v.len))
 	switch {
 	case elem.min == 0 && v.len > maxEmptyElems:
 		return nil, errTooManyEmpty
 	case elem.min == 0 || v.len == 0:
 		return dst, nil
-	case f.hasPointers && kOption <= elem.kind && elem.kind <= kUnion: // these kinds can lead to a cycle
-		f.arrays = append(f.arrays, extent{start: uintptr(v.data), size: uintptr(v.len) * elem.typ.Size()})
+	case f.hasPointers:
+		f.slices = append(f.slices, frozenSlice{array{elem, uintptr(v.data), v.len, v.cap}, offset})
 	}
 	return f.appendElems(dst, elem, v.data, v.len, depth)
 }

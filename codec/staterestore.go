@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -27,7 +28,11 @@ type restorer struct {
 	zones   []*time.Location
 	objects [][]byte
 	made    map[madeKey]unsafe.Pointer
-	pending []pendingObject // allocated, but not read yet
+	found   []foundObject // the inverse of made, including the objects that are not read yet
+	// The following fields are empty for a state without homes.
+	slices     map[*byte]savedArray      // by the first byte of their encoding
+	arrays     map[madeKey]reflect.Value // by number and type of the elements
+	containers map[int][]container       // by number, with an entry for each Go type
 }
 
 // madeKey identifies a restored object. Another version of the type may read one object as several Go types.
@@ -36,7 +41,7 @@ type madeKey struct {
 	typ    reflect.Type
 }
 
-type pendingObject struct {
+type foundObject struct {
 	object int
 	place
 }
@@ -49,46 +54,39 @@ func readTree(r *reader, root *shape, p unsafe.Pointer) error {
 
 // readLinked reads the rest of a state in linkedFormat into the variable.
 func readLinked(r *reader, root *shape, variable place) error {
-	x := &restorer{zones: []*time.Location{time.UTC}, pending: []pendingObject{{0, place{root, variable.at}}}}
-	x.made = map[madeKey]unsafe.Pointer{{0, root.typ}: variable.at}
+	x := &restorer{
+		zones: []*time.Location{time.UTC}, found: []foundObject{{0, place{root, variable.at}}},
+		slices: map[*byte]savedArray{}, arrays: map[madeKey]reflect.Value{}, containers: map[int][]container{},
+	}
 	count, err := r.uvarint(math.MaxInt32)
 	for ; count > 0 && err == nil; count-- {
 		var z zone
 		z, err = r.readZone()
 		x.zones = append(x.zones, z.location())
 	}
-	if err == nil {
-		count, err = r.uvarint(math.MaxInt32)
-	}
-	for ; count > 0 && err == nil; count-- {
-		err = x.readHome(r, variable)
-	}
+	var parts [][]byte
 	for err == nil && r.remaining() > 0 {
-		var object []byte
-		object, err = r.readPrefixed()
-		x.objects = append(x.objects, object)
+		var part []byte
+		part, err = r.readPrefixed()
+		parts = append(parts, part)
 	}
-	for err == nil && len(x.pending) > 0 {
-		next := x.pending[len(x.pending)-1]
-		x.pending = x.pending[:len(x.pending)-1]
-		err = x.readObject(next.object, next.place, maxReadDepth)
+	if err != nil || len(parts) < 3 {
+		return cmp.Or(err, errTruncated)
 	}
-	return err
-}
-
-// readHome reads the number and the path of an object that is a part of the variable. The variable's own encoding has its value.
-func (x *restorer) readHome(r *reader, variable place) error {
-	object, err := r.uvarint(math.MaxInt32)
-	if err != nil {
+	x.objects = parts[2:]
+	x.made = make(map[madeKey]unsafe.Pointer, len(x.objects))
+	x.made[madeKey{0, root.typ}] = variable.at
+	homes, err := readHomes(&reader{buf: parts[0]})
+	if err == nil {
+		err = x.readSlices(&reader{buf: parts[1]})
+	}
+	for i := 0; err == nil && i < len(x.found); i++ {
+		err = x.readObject(x.found[i].object, x.found[i].place, maxReadDepth)
+	}
+	if err != nil || len(homes) == 0 {
 		return err
 	}
-	path, err := r.readPrefixed()
-	if err != nil {
-		return err
-	}
-	home, err := variable.partAt(string(path))
-	x.made[madeKey{int(object), home.shape.typ}] = home.at
-	return err
+	return x.readAgain(homes, variable)
 }
 
 // readObject reads an object into a value.
@@ -107,7 +105,7 @@ func (x *restorer) pointerTo(object int, s *shape) unsafe.Pointer {
 	if p == nil {
 		p = reflect.New(s.typ).UnsafePointer()
 		x.made[madeKey{object, s.typ}] = p
-		x.pending = append(x.pending, pendingObject{object, place{s, p}})
+		x.found = append(x.found, foundObject{object, place{s, p}})
 	}
 	return p
 }
@@ -115,7 +113,7 @@ func (x *restorer) pointerTo(object int, s *shape) unsafe.Pointer {
 // reads reports whether x reads a kind instead of the reader.
 func (x *restorer) reads(k kind) bool {
 	isLinked := k == kTime || k == kOption || k == kOrZero || k == kUnion
-	return k == kBinary || k == kProto || isLinked && x.objects != nil
+	return k == kBinary || k == kProto || isLinked && x.objects != nil || k == kSlice && len(x.slices) > 0
 }
 
 // read decodes into the zero value at p.
@@ -136,6 +134,8 @@ func (x *restorer) read(r *reader, s *shape, p unsafe.Pointer, depth int) error 
 		return err
 	case depth == 0:
 		return errDepth
+	case s.kind == kSlice:
+		return x.readSlice(r, s, p, depth-1)
 	case s.kind == kUnion:
 		return x.readUnion(r, s, p, depth-1)
 	}

@@ -9,6 +9,12 @@ type rewriter struct {
 	// the state.
 	usages               map[*shape]*usage
 	newObjects, newZones numbering
+	// The following fields locate the slices whose arrays are containers.
+	homes         homes
+	newArrays     numbering
+	objectNumber  int    // the new number of the object that is being copied
+	objectStart   int    // its offset in out
+	encodedSlices []byte // see linkedFormat
 }
 
 // numbering assigns new numbers.
@@ -44,29 +50,49 @@ func (f *frozen) unfold() ([]byte, error) {
 	return w.out, err
 }
 
-// appendLinked appends the zones, the homes and the objects. usages has the usage of each shape.
-func (f *frozen) appendLinked(dst []byte, usages map[*shape]*usage) ([]byte, error) {
-	w := rewriter{f, make([]byte, 0, len(f.data)+len(f.objects)), usages, newNumbering(len(f.objects)), newNumbering(1 + len(f.zones))}
-	for i := 0; i < len(w.newObjects.old); i++ {
-		start, object := len(w.out), w.newObjects.old[i]
+// appendLinked appends what follows the description in linkedFormat. usages has the usage of each shape.
+func (f *frozen) appendLinked(dst []byte, usages map[*shape]*usage, homes homes) ([]byte, error) {
+	w := rewriter{
+		frozen: f, out: make([]byte, 0, len(f.data)+len(f.objects)), usages: usages, homes: homes,
+		newObjects: newNumbering(len(f.objects)), newZones: newNumbering(1 + len(f.zones)),
+		newArrays: numbering{assigned: make([]int, len(homes.arrays))},
+	}
+	for ; w.objectNumber < len(w.newObjects.old); w.objectNumber++ {
+		object := w.newObjects.old[w.objectNumber]
+		w.objectStart = len(w.out)
 		if err := w.copyObject(object, maxReadDepth); err != nil {
 			return nil, inObject(object, f.objects[object].shape, err)
 		}
-		w.out = insertLength(w.out, start)
+		w.out = insertLength(w.out, w.objectStart)
 	}
 	zones := w.newZones.old[1:]
 	dst = appendUvarint(dst, uint64(len(zones)))
 	for _, z := range zones {
 		dst = f.zones[z-1].append(dst)
 	}
-	homes := f.findHomes()
-	dst = appendUvarint(dst, uint64(len(homes)))
+	start := len(dst)
 	for number, object := range w.newObjects.old {
-		if path, ok := homes[object]; ok {
-			dst = appendText(appendUvarint(dst, uint64(number)), path)
+		if h, ok := homes.byObject[object]; ok {
+			dst = appendText(appendInts(dst, number, w.newContainer(h.container)), h.path)
 		}
 	}
+	dst = append(appendInts(insertLength(dst, start), len(w.encodedSlices)), w.encodedSlices...)
 	return append(dst, w.out...), nil
+}
+
+func appendInts(dst []byte, numbers ...int) []byte {
+	for _, n := range numbers {
+		dst = appendUvarint(dst, uint64(n))
+	}
+	return dst
+}
+
+// newContainer returns the new number of a container.
+func (w *rewriter) newContainer(old int) int {
+	if old < len(w.objects) {
+		return w.newObjects.of(old)
+	}
+	return len(w.objects) + w.newArrays.of(old-len(w.objects))
 }
 
 func (w *rewriter) keepsLinks() bool { return w.usages != nil }
@@ -98,6 +124,10 @@ func (w *rewriter) copyValue(r *reader, s *shape, depth int) error {
 	case depth == 0:
 		return errDepth
 	case s.kind == kSlice:
+		if i, isContainer := w.homes.slices[&r.buf[r.pos]]; isContainer {
+			a, number := w.homes.arrays[i], w.newContainer(len(w.objects)+i)
+			w.encodedSlices = appendInts(w.encodedSlices, w.objectNumber, len(w.out)-w.objectStart, number, a.cap-a.len)
+		}
 		n, _ := r.readCount(s.elem.min)
 		w.out = appendUvarint(w.out, uint64(n))
 		return w.copyElems(r, s.elem, n, depth-1)

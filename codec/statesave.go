@@ -12,19 +12,24 @@ const (
 	// treeFormat continues with a value in the postcard format. A state has this format whenever it loses nothing in it, because
 	// v0.15 reads no other, and because all versions of the type then write the same bytes.
 	treeFormat = "mosaik state 1\n"
-	// linkedFormat continues with the list of zones, the list of the numbers and paths of the objects that are parts of the variable,
-	// and the objects in the linked encoding, each prefixed with its length.
+	// linkedFormat continues with the number of zones and the zones. The following parts are each prefixed with their length:
+	//
+	//   - the homes, each as the number of the object, the number of its container, and the path;
+	//   - the slices whose arrays are containers, each as the number of an object, the offset in its encoding, the number of the array,
+	//     and the spare capacity; the numbers of the arrays follow those of the objects;
+	//   - each object in the linked encoding.
 	linkedFormat = "mosaik state 2\n"
 )
 
 // saveExact returns the saved state that loses nothing.
 func (f *frozen) saveExact() ([]byte, error) {
-	if !f.shares && len(f.zones) == 0 && len(f.findHomes()) == 0 {
+	homes := f.findHomes()
+	if !f.shares && len(f.zones) == 0 && len(homes.byObject) == 0 {
 		if saved, err := f.saveTree(); !needsLinkedFormat(err) {
 			return saved, err
 		}
 	}
-	return f.saveLinked()
+	return f.saveLinked(homes)
 }
 
 // savePortable returns the saved state that v0.15 would write.
@@ -69,9 +74,6 @@ func (f *frozen) saveTree() ([]byte, error) {
 
 // check returns the usage of each shape, or an error if the state could not be restored.
 func (f *frozen) check() (map[*shape]*usage, error) {
-	if err := f.checkCycles(); err != nil {
-		return nil, err
-	}
 	// An object can be at several positions, so all positions of a type have the same usage.
 	usages := map[*shape]*usage{}
 	for _, s := range reachable(f.objects[0].shape, nil, map[*shape]bool{}) {
@@ -96,7 +98,7 @@ func (f *frozen) checkedDigest() ([]byte, error) {
 }
 
 // saveLinked returns the state in linkedFormat.
-func (f *frozen) saveLinked() ([]byte, error) {
+func (f *frozen) saveLinked(homes homes) ([]byte, error) {
 	usages, err := f.check()
 	if err != nil {
 		return nil, err
@@ -105,7 +107,7 @@ func (f *frozen) saveLinked() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return f.appendLinked(out, usages)
+	return f.appendLinked(out, usages, homes)
 }
 
 // startSaved returns the start of a saved state of the type used, with room for size further bytes, and the type as Restore will

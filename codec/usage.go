@@ -108,7 +108,7 @@ func (u *usage) record(r *reader) (zero bool, err error) {
 		return len(raw) == 0, err
 	case s.kind == kBinary || s.kind == kProto:
 		raw, err := r.readPrefixed()
-		zero = s.isBinaryZero(raw) || s.kind == kProto && len(raw) == 0 // an empty encoding need not be that of the zero value
+		zero = s.isBinaryZero(raw) || s.kind == kProto && len(raw) == 0 // another value than zero may have an empty encoding
 		return zero, cmp.Or(err, s.checkRestores(raw))
 	case s.kind == kStruct:
 		return u.recordParts(r, 1, 0, len(s.fields))

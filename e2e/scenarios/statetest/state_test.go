@@ -147,6 +147,26 @@ func TestUndecodablePartIsReportedInMemory(t *testing.T) {
 	})
 }
 
+// A member that restarts before the repair must wait, and must not serve another state.
+func TestRestartInMemoryWaitsForRepair(t *testing.T) {
+	simulate(t, false, func(c *cluster) {
+		c.do(opening...)
+		c.grow()
+		c.do(command{Key: binaryKey, Fill: 1, Trader: "bad"})
+		c.stop(2)
+		c.start(2)
+		ctx, cancel := context.WithTimeout(c.Context(), 2*time.Minute)
+		defer cancel()
+		if err := c.members[2].When().Online(ctx); err == nil {
+			c.Error("the member is online without the state")
+		}
+		c.do(command{Key: binaryKey, Fill: 1, Trader: "bob"})
+		if got, want := c.read(2), c.read(0); got != want || !strings.Contains(got, `98 "bob"`) {
+			c.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestBackupIsExact(t *testing.T) {
 	simulate(t, false, func(c *cluster) {
 		c.do(opening...)

@@ -185,7 +185,8 @@ var advice = map[status.Code]Advice{
 			"log is compacted before the fetch completes, raise the Retention option that the reason names.",
 	},
 	status.CodeSnapshotFailed: {
-		Action: "Fix the error in the state machine's Snapshot or Restore. The log grows until then.",
+		Action: "Fix the error in the state machine's Snapshot or Restore, or repair the value that it names with a command. " +
+			"The log may grow until then. Do not restart members that are in memory, because they may not get the state again.",
 	},
 	status.CodeStateDiverged: {
 		Action: "Do not read from the member that has diverged. The state machine is not deterministic, or it encodes equal states " +
@@ -405,7 +406,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeNoProducer: {
 		Action: `Start a node that produces the stream. If such a node is running, compare the stream names with ` +
-			`"mosaik streams NETWORK". If the stream is not needed, stop its consumers.`,
+			`"mosaik streams NETWORK". A stream without a name follows the name of its item type. If the stream is not needed, stop its consumers.`,
 	},
 	status.CodeConditionUnmet: {
 		Action: "Start more nodes at the other end of the stream, or change the OnlineWhen condition.",
