@@ -32,7 +32,8 @@ type Snapshots struct {
 // cycles and time zones survive a restore; [codec.State] has the rules. While a member may run v0.15, snapshots keep the format of that
 // release, which has none of the three.
 //
-// Commands and queries wait while the state is copied, and an open snapshot takes up to twice its size in memory.
+// Commands and queries wait while the state is copied, and an open snapshot takes twice its size in memory, or about four times with many
+// pointers to small values.
 func SnapshotsOf[S any](state *S, opts ...codec.Option) Snapshots {
 	s, err := codec.StateOf(state, opts...)
 	return Snapshots{s, err}
