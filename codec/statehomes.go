@@ -2,6 +2,7 @@ package codec
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 )
@@ -106,17 +107,18 @@ func (f *frozen) sortedExtents() []extent {
 		}
 		return f.objects[e.index].shape.levels()
 	}
+	// Of several views of the same elements, the owner is an array, or else the slice that has not been clipped.
 	capacity := func(e extent) int {
 		if e.index < 0 {
 			return f.slices[^e.index].cap
 		}
-		return 0
+		return math.MaxInt
 	}
 	slices.SortFunc(all, func(a, b extent) int {
 		if a.start != b.start {
 			return cmp.Compare(a.start, b.start)
 		}
-		return cmp.Or(cmp.Compare(b.end, a.end), cmp.Compare(levels(b), levels(a)), cmp.Compare(capacity(a), capacity(b)))
+		return cmp.Or(cmp.Compare(b.end, a.end), cmp.Compare(levels(b), levels(a)), cmp.Compare(capacity(b), capacity(a)))
 	})
 	return all
 }
