@@ -157,13 +157,35 @@ func (x *restorer) readAgain(homes map[int]home, variable place) error {
 			return err
 		}
 	}
+	if err := x.checkMoved(homes); err != nil {
+		return err
+	}
 	for _, o := range x.found {
-		if hasMoved := x.made[madeKey{o.object, o.shape.typ}] != o.at; hasMoved {
+		if x.hasMoved(o) {
 			continue
 		}
 		own[o.shape.typ].clear(o.at)
 		if err := x.readObject(o.object, o.place, maxReadDepth); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+func (x *restorer) hasMoved(o foundObject) bool {
+	return x.made[madeKey{o.object, o.shape.typ}] != o.at
+}
+
+// checkMoved returns an error if another version of the type has turned all pointers to a home into pointers to a copy.
+func (x *restorer) checkMoved(homes map[int]home) error {
+	moved := make([]bool, len(x.objects))
+	for _, o := range x.found {
+		moved[o.object] = moved[o.object] || x.hasMoved(o)
+	}
+	for _, o := range x.found {
+		if h, hasHome := homes[o.object]; hasHome && !moved[o.object] {
+			return fmt.Errorf("%w: the snapshot has a *%v to the field or element %s, whose type or container has changed; "+
+				"keep the earlier types until a command has replaced such pointers", ErrLoss, o.shape.typ, strings.TrimSuffix(h.path, "."))
 		}
 	}
 	return nil
