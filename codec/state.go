@@ -22,11 +22,12 @@ import (
 //   - A time keeps its zone, or its offset if the host that restores it cannot load the zone.
 //
 // A pointer to the variable, to a field, or to an element of an array or a slice points there again, and such a slice keeps its
-// capacity. A restore makes separate copies of a map or a slice that occurs twice.
+// capacity. Other slices lose their spare capacity, and a restore makes separate copies of a map or of such another slice that occurs
+// twice. A pointer into a byte slice points to a copy.
 //
-// Equal values with the same sharing and zones are saved as equal bytes. If a value needs none of the above, that also holds for
-// versions of the type that differ in unused fields or union members, in the order of fields, or in the width of integers other
-// than the elements of byte slices and byte arrays.
+// Equal values with the same sharing, zones and kept capacities are saved as equal bytes. If a value needs none of the above, that also
+// holds for versions of the type that differ in unused fields or union members, in the order of fields, or in the width of integers
+// other than the elements of byte slices and byte arrays.
 //
 // Freeze and Restore access the variable, so they must not run while it is modified.
 type State struct {
