@@ -112,7 +112,9 @@ func (k *caselessKey) UnmarshalBinary(b []byte) error {
 func TestEqualKeysInLinkedState(t *testing.T) {
 	shared := new(1)
 	v := map[caselessKey]*int{{"a"}: shared, {"A"}: shared}
-	if _, err := saveIn(stateform.Exact, &v); !errors.Is(err, codec.ErrValue) {
-		t.Errorf("got %v, want ErrValue", err)
+	for _, form := range []stateform.Form{stateform.Exact, stateform.Digest} {
+		if _, err := saveIn(form, &v); !errors.Is(err, codec.ErrValue) {
+			t.Errorf("form %d: got %v, want ErrValue", form, err)
+		}
 	}
 }

@@ -72,8 +72,8 @@ func (f *frozen) saveTree() ([]byte, error) {
 	return conv.out, err
 }
 
-// check returns the usage of each shape, or an error if the state could not be restored.
-func (f *frozen) check() (map[*shape]*usage, error) {
+// recordUsages returns the usage of each shape, or an error if the state could not be restored.
+func (f *frozen) recordUsages() (map[*shape]*usage, error) {
 	// An object can be at several positions, so all positions of a type have the same usage.
 	usages := map[*shape]*usage{}
 	for _, s := range reachable(f.objects[0].shape, nil, map[*shape]bool{}) {
@@ -91,7 +91,7 @@ func (f *frozen) check() (map[*shape]*usage, error) {
 // checkedDigest returns the digest of a state that can be saved. A group in memory takes no snapshot until a member needs one, so only
 // its comparisons can report a fault before that.
 func (f *frozen) checkedDigest() ([]byte, error) {
-	if _, err := f.check(); err != nil {
+	if _, err := f.saveExact(); err != nil {
 		return nil, err
 	}
 	return f.digest(), nil
@@ -99,7 +99,7 @@ func (f *frozen) checkedDigest() ([]byte, error) {
 
 // saveLinked returns the state in linkedFormat.
 func (f *frozen) saveLinked(homes homes) ([]byte, error) {
-	usages, err := f.check()
+	usages, err := f.recordUsages()
 	if err != nil {
 		return nil, err
 	}
