@@ -20,6 +20,12 @@ type savedArray struct {
 	spare int
 }
 
+// arrayKey identifies a restored array.
+type arrayKey struct {
+	container int
+	elem      reflect.Type
+}
+
 // maxSpare limits the spare capacity of a restored array, so that a damaged number cannot overflow.
 const maxSpare = 1 << 30
 
@@ -39,9 +45,14 @@ func (x *restorer) readSlices(r *reader) error {
 	return nil
 }
 
-// readHomes reads the list of homes, and returns them by object.
-func readHomes(r *reader) (map[int]home, error) {
-	homes := map[int]home{}
+// savedHome is the home of an object.
+type savedHome struct {
+	object int
+	home
+}
+
+// readHomes reads the list of homes.
+func (x *restorer) readHomes(r *reader) (homes []savedHome, _ error) {
 	for r.remaining() > 0 {
 		var object, container int
 		if err := r.readInts(&object, &container); err != nil {
@@ -51,7 +62,10 @@ func readHomes(r *reader) (map[int]home, error) {
 		if err != nil {
 			return nil, err
 		}
-		homes[object] = home{container, string(path)}
+		if object >= len(x.objects) {
+			return nil, errLink
+		}
+		homes = append(homes, savedHome{object, home{container, string(path)}})
 	}
 	return homes, nil
 }
@@ -80,7 +94,7 @@ func (x *restorer) readSlice(r *reader, s *shape, p unsafe.Pointer, depth int) e
 	if err != nil {
 		return err
 	}
-	key := madeKey{a.container, s.elem.typ}
+	key := arrayKey{a.container, s.elem.typ}
 	v, found := x.arrays[key]
 	switch {
 	case found && v.Len() != n:
@@ -104,7 +118,7 @@ type container struct {
 
 // moveHome makes the following reads point to the home of an object. own has the program's shapes by type, because a shape that reads
 // another version of the type lacks the fields that the saved state does not use.
-func (x *restorer) moveHome(object int, h home, own map[reflect.Type]*shape) error {
+func (x *restorer) moveHome(h savedHome, own map[reflect.Type]*shape) error {
 	for _, c := range x.containers[h.container] {
 		v := place{own[c.shape.typ], c.at}
 		if c.len > 0 {
@@ -114,7 +128,7 @@ func (x *restorer) moveHome(object int, h home, own map[reflect.Type]*shape) err
 		if err != nil {
 			return err
 		}
-		x.made[madeKey{object, part.shape.typ}] = part.at
+		x.made[h.object].as(part.shape.typ).at = part.at
 	}
 	return nil
 }
@@ -137,7 +151,7 @@ func (v place) partAt(path string) (place, error) {
 }
 
 // readAgain moves the objects to their homes, and reads all other objects again, so that their pointers follow.
-func (x *restorer) readAgain(homes map[int]home, variable place) error {
+func (x *restorer) readAgain(homes []savedHome, variable place) error {
 	own := map[reflect.Type]*shape{}
 	for _, s := range reachable(variable.shape, nil, map[*shape]bool{}) {
 		own[s.typ] = s
@@ -152,8 +166,8 @@ func (x *restorer) readAgain(homes map[int]home, variable place) error {
 			x.containers[o.object] = append(known, container{place: o.place})
 		}
 	}
-	for object, h := range homes {
-		if err := x.moveHome(object, h, own); err != nil {
+	for _, h := range homes {
+		if err := x.moveHome(h, own); err != nil {
 			return err
 		}
 	}
@@ -173,19 +187,19 @@ func (x *restorer) readAgain(homes map[int]home, variable place) error {
 }
 
 func (x *restorer) hasMoved(o foundObject) bool {
-	return x.made[madeKey{o.object, o.shape.typ}] != o.at
+	return x.made[o.object].as(o.shape.typ).at != o.at
 }
 
 // checkMoved returns an error if another version of the type has turned all pointers to a home into pointers to a copy.
-func (x *restorer) checkMoved(homes map[int]home) error {
-	moved := make([]bool, len(x.objects))
+func (x *restorer) checkMoved(homes []savedHome) error {
+	moved, types := make([]bool, len(x.objects)), make([]reflect.Type, len(x.objects))
 	for _, o := range x.found {
-		moved[o.object] = moved[o.object] || x.hasMoved(o)
+		moved[o.object], types[o.object] = moved[o.object] || x.hasMoved(o), o.shape.typ
 	}
-	for _, o := range x.found {
-		if h, hasHome := homes[o.object]; hasHome && !moved[o.object] {
+	for _, h := range homes {
+		if isCopy := types[h.object] != nil && !moved[h.object]; isCopy {
 			return fmt.Errorf("%w: the snapshot has a *%v to the field or element %s, whose type or container has changed; "+
-				"keep the earlier types until a command has replaced such pointers", ErrLoss, o.shape.typ, strings.TrimSuffix(h.path, "."))
+				"keep the earlier types until a command has replaced such pointers", ErrLoss, types[h.object], strings.TrimSuffix(h.path, "."))
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"time"
 	"unsafe"
 
@@ -27,18 +28,31 @@ type restorer struct {
 	// The fields are empty for a state in treeFormat.
 	zones   []*time.Location
 	objects [][]byte
-	made    map[madeKey]unsafe.Pointer
+	made    []madeObject  // by number
 	found   []foundObject // the inverse of made, including the objects that are not read yet
 	// The following fields are empty for a state without homes.
-	slices     map[*byte]savedArray      // by the first byte of their encoding
-	arrays     map[madeKey]reflect.Value // by number and type of the elements
-	containers map[int][]container       // by number, with an entry for each Go type
+	slices     map[*byte]savedArray // by the first byte of their encoding
+	arrays     map[arrayKey]reflect.Value
+	containers map[int][]container // by number, with an entry for each Go type
 }
 
-// madeKey identifies a restored object. Another version of the type may read one object as several Go types.
-type madeKey struct {
-	object int
-	typ    reflect.Type
+// madeObject is a restored object. Another version of the type may read one object as several Go types, which form a list.
+type madeObject struct {
+	typ  reflect.Type
+	at   unsafe.Pointer
+	next *madeObject
+}
+
+// as returns the entry of the list for a type, which it adds if necessary.
+func (m *madeObject) as(t reflect.Type) *madeObject {
+	for m.typ != nil && m.typ != t {
+		if m.next == nil {
+			m.next = new(madeObject)
+		}
+		m = m.next
+	}
+	m.typ = t
+	return m
 }
 
 type foundObject struct {
@@ -56,7 +70,7 @@ func readTree(r *reader, root *shape, p unsafe.Pointer) error {
 func readLinked(r *reader, root *shape, variable place) error {
 	x := &restorer{
 		zones: []*time.Location{time.UTC}, found: []foundObject{{0, place{root, variable.at}}},
-		slices: map[*byte]savedArray{}, arrays: map[madeKey]reflect.Value{}, containers: map[int][]container{},
+		slices: map[*byte]savedArray{}, arrays: map[arrayKey]reflect.Value{}, containers: map[int][]container{},
 	}
 	count, err := r.uvarint(math.MaxInt32)
 	for ; count > 0 && err == nil; count-- {
@@ -74,9 +88,9 @@ func readLinked(r *reader, root *shape, variable place) error {
 		return cmp.Or(err, errTruncated)
 	}
 	x.objects = parts[2:]
-	x.made = make(map[madeKey]unsafe.Pointer, len(x.objects))
-	x.made[madeKey{0, root.typ}] = variable.at
-	homes, err := readHomes(&reader{buf: parts[0]})
+	x.made, x.found = make([]madeObject, len(x.objects)), slices.Grow(x.found, len(x.objects))
+	x.made[0].as(root.typ).at = variable.at
+	homes, err := x.readHomes(&reader{buf: parts[0]})
 	if err == nil {
 		err = x.readSlices(&reader{buf: parts[1]})
 	}
@@ -100,14 +114,16 @@ func (x *restorer) readObject(object int, to place, depth int) error {
 }
 
 // pointerTo returns the address of an object, which it reads later if the object is new.
-func (x *restorer) pointerTo(object int, s *shape) unsafe.Pointer {
-	p := x.made[madeKey{object, s.typ}]
-	if p == nil {
-		p = reflect.New(s.typ).UnsafePointer()
-		x.made[madeKey{object, s.typ}] = p
-		x.found = append(x.found, foundObject{object, place{s, p}})
+func (x *restorer) pointerTo(object int, s *shape) (unsafe.Pointer, error) {
+	if object < 0 || object >= len(x.objects) {
+		return nil, errLink
 	}
-	return p
+	m := x.made[object].as(s.typ)
+	if m.at == nil {
+		m.at = reflect.New(s.typ).UnsafePointer()
+		x.found = append(x.found, foundObject{object, place{s, m.at}})
+	}
+	return m.at, nil
 }
 
 // reads reports whether x reads a kind instead of the reader.
@@ -162,7 +178,7 @@ func (x *restorer) readValue(r *reader, l link, to place, depth int) error {
 // readPointer returns the pointer for a link to a value of shape s.
 func (x *restorer) readPointer(r *reader, l link, s *shape, depth int) (unsafe.Pointer, error) {
 	if object, ok := l.object(); ok {
-		return x.pointerTo(object, s), nil
+		return x.pointerTo(object, s)
 	}
 	if l == linkNil {
 		return nil, nil
