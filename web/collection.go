@@ -11,34 +11,25 @@ import (
 
 // This file runs the calls that address a collection.
 
-// staleHeader marks a read that may miss recent writes, because no quorum was reachable.
+// staleHeader marks the response to a stale read while no quorum is reachable.
 const staleHeader = "Mosaik-Stale"
 
-// staleTimeout limits a read that has fallen back to stale data, unless the collection is still starting.
+// staleTimeout limits a stale read that a request needs only for additional information.
 const staleTimeout = 500 * time.Millisecond
 
 // handleOf returns the client of the call's collection. H must be the client type of the route's kind.
 func handleOf[H handle](c *call) H { return c.collection.Client.(H) }
 
-// runOnCollection calls the route handler with the collection that the path names. A read without the strong parameter
-// falls back to stale data if no quorum is reachable.
+// runOnCollection calls the route handler with the collection that the path names.
 func (c *call) runOnCollection(ctx context.Context) (response, error) {
 	deadline, policy := time.Now().Add(c.timeout()), c.quorumPolicy()
 	if wait := c.params.wait(); wait > 0 {
 		policy.waitEnd = time.Now().Add(max(wait, min(queryParam(c.params, "timeout", time.Duration(0)), maxTimeout)))
 	}
-	strong, explicit := c.params[strongParam.name].(bool)
-	policy.stale = explicit && !strong
 	defer c.collection.release(&c.handles)
 	res, err := c.attempt(ctx, deadline, policy)
-	if err == nil || c.route.writes() || explicit || c.route.neverStale || !c.isOffline(err) {
-		return res, err
-	}
-	if soon := time.Now().Add(staleTimeout + c.allowance()); c.collection.wasOnline.Load() || deadline.Before(soon) || policy.failsOver {
-		deadline = soon
-	}
-	policy.stale = true
-	if res, err = c.attempt(ctx, deadline, policy); !c.isOffline(err) {
+	lacksQuorum := policy.stale && c.collection.isHeld() && !c.collection.Connection().Online
+	if lacksQuorum && !c.isOffline(err) {
 		c.w.Header().Set(staleHeader, "true")
 		c.metrics.staleReads.Inc()
 	}

@@ -72,7 +72,7 @@ func jobResultRoutes() []*route {
 	return []*route{
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/complete", summary: "Complete a job with a result, and enqueue the next jobs in the same atomic write", serve: completeJob, access: scope.Consume, request: completion{}, response: outcome{},
 			params: []param{timeoutParam}},
-		{method: "GET", path: "api/queues/{name}/{key}/status", summary: "Read the state of a job and its result, or wait for them", serve: getJobStatus, access: scope.Produce, response: jobStatus{}, neverStale: true,
+		{method: "GET", path: "api/queues/{name}/{key}/status", summary: "Read the state of a job and its result, or wait for them", serve: getJobStatus, access: scope.Produce, response: jobStatus{},
 			params: []param{{waitParam.name, durationParam, "How long to wait until the job is completed or has failed. The default is not to wait, and the maximum is 5m."}, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/jobs/completed", summary: "List the completed jobs that the queue keeps, newest first", serve: listCompletedJobs, response: completedJobs{},
 			params: []param{{"after", stringParam, "Pass the next field of the previous page."}, limitParam, strongParam, timeoutParam}},

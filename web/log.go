@@ -80,12 +80,12 @@ func logRoutes() []*route {
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
 		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, access: scope.Produce, request: anyValue{}, response: logSpan{}, params: appending},
 		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, access: scope.Produce, request: []json.RawMessage{}, response: logSpan{}, params: appending},
-		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, access: scope.Produce, response: sourceSequence{}, neverStale: true,
+		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, access: scope.Produce, response: sourceSequence{},
 			params: []param{sourceParam, timeoutParam}, required: []param{sourceParam}},
-		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{}, neverStale: true,
+		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{},
 			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam,
 				{waitParam.name, durationParam, "How long to wait for an item at from. The default is not to wait, and the maximum is 5m."}}},
-		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{}, neverStale: true,
+		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{},
 			params: []param{fromParam, heartbeatParam, tokenParam}},
 	}, retentionRoutes(), allowedBy(scope.Consume, cursorRoutes()), allowedBy(scope.Consume, workerRoutes()))
 }

@@ -154,7 +154,7 @@ func workerRoutes() []*route {
 		{method: "POST", path: group + "/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, response: stableID{}, repeatable: true,
 			params: []param{itemTimeParam, timeoutParam}, required: []param{itemTimeParam}},
-		{method: "GET", path: group + "/jobs/failed", summary: "List the dead letters", serve: listFailedItems, response: failedItems{}, neverStale: true,
+		{method: "GET", path: group + "/jobs/failed", summary: "List the dead letters", serve: listFailedItems, response: failedItems{},
 			params: []param{{"after", uint64Param, "Start after this offset. Pass the next field of the previous page."}, limitParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/failed/retry", summary: "Make one or all dead letters ready", serve: retryFailedItems, response: outcome{},
 			params: []param{{"offset", uint64Param, "Offset of the item. By default, all dead letters are retried."}, timeoutParam}},

@@ -50,7 +50,7 @@ type entries struct {
 
 // Query parameters shared by several kinds of collections.
 var (
-	strongParam = param{"strong", boolParam, "Reads are linearizable by default, and may be stale if no quorum is reachable. With true, they fail instead. With false, they may always be stale."}
+	strongParam = param{"strong", boolParam, "By default, a read is linearizable, and fails without a quorum. With false, it needs no quorum and may return stale data."}
 	ttlParam    = param{"ttl", durationParam, "Time to live (TTL). The entry expires after this duration."}
 	prefixParam = param{"prefix", stringParam, "Return only keys with this prefix."}
 	afterParam  = param{"after", stringParam, "Start after this key. Pass the next field of the previous page."}

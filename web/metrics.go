@@ -29,7 +29,7 @@ func newMetrics(n *node.Node) *metrics {
 		durations:   part.HistogramVec("request_duration_seconds", "Duration of API requests other than event streams, including the wait for a job or a lock.", durationBuckets, "route"),
 		inFlight:    part.Gauge("requests_in_flight", "Number of API requests in flight, excluding event streams."),
 		subscribers: part.Gauge("subscribers", "Number of open event streams."),
-		staleReads:  part.Counter("stale_reads_total", "Reads that returned possibly stale data because no quorum was reachable."),
+		staleReads:  part.Counter("stale_reads_total", "Reads with strong=false that were served while no quorum was reachable."),
 	}
 	if err := part.Err(); err != nil {
 		n.Logger.Warn("the metrics of the web handler are not exported", "err", err)

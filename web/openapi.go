@@ -188,7 +188,7 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	success := object{"description": "Success", "headers": headers, "content": object{contentType: object{"schema": body}}}
 	if r.method == http.MethodGet && r.response == (anyValue{}) {
 		success["headers"] = headerRefs(serverHeader, staleHeader, "ETag")
-	} else if r.method == http.MethodGet && r.kind != nil {
+	} else if slices.Contains(r.params, strongParam) {
 		success["headers"] = headerRefs(serverHeader, staleHeader)
 	}
 	failure := object{"description": "Error", "headers": headers, "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
@@ -203,7 +203,7 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 // responseHeaders describes the headers that [headerRefs] refers to.
 var responseHeaders = object{
 	"ETag":       object{"description": "Identifies the value. Send it as If-Match to write only if the value has not changed.", "schema": stringParam.schema()},
-	staleHeader:  object{"description": "Present if the read may miss recent writes, because no quorum was reachable.", "schema": stringParam.schema()},
+	staleHeader:  object{"description": "Present if a read with strong=false was served while no quorum was reachable.", "schema": stringParam.schema()},
 	serverHeader: object{"description": "Identifies the server process. It changes when the server restarts.", "schema": stringParam.schema()},
 }
 

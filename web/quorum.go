@@ -9,14 +9,13 @@ import (
 type quorumPolicy struct {
 	failsOver  bool // the client has shown that it tries other servers
 	statesWait bool // the client has stated how long it waits
-	mayBeStale bool // the call may fall back to stale data
 	mayRepeat  bool // the client can safely repeat the call
 
 	stale   bool      // reads may return stale data
 	waitEnd time.Time // when a call with a wait stops waiting for a quorum; zero for other calls
 }
 
-// quorumPolicy returns the policy that the request implies. It sets neither stale nor waitEnd.
+// quorumPolicy returns the policy that the request implies. It does not set waitEnd.
 func (c *call) quorumPolicy() quorumPolicy {
 	_, hasTimeout := c.params["timeout"]
 	storesKey := c.dedup.mode == dedupRequired
@@ -24,7 +23,7 @@ func (c *call) quorumPolicy() quorumPolicy {
 	return quorumPolicy{
 		failsOver:  c.heartbeat != 0 || asksForReplication || c.http.Header[heartbeatHeader] != nil,
 		statesWait: hasTimeout || c.params.wait() > 0,
-		mayBeStale: !c.route.writes() && !c.route.neverStale && !queryParam(c.params, strongParam.name, false),
+		stale:      !queryParam(c.params, strongParam.name, true),
 		mayRepeat:  !c.route.writes() || c.route.claims || c.repeatable() || storesKey,
 	}
 }
@@ -33,7 +32,7 @@ func (c *call) quorumPolicy() quorumPolicy {
 // has stated how long it waits or the collection may still be starting, unless there is an alternative: stale data or
 // another server.
 func (p quorumPolicy) waits(c *cachedCollection) bool {
-	return (p.statesWait || !c.wasOnline.Load()) && !p.mayBeStale && !p.failsOver
+	return (p.statesWait || !c.wasOnline.Load()) && !p.stale && !p.failsOver
 }
 
 // aborts reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat waits for

@@ -25,6 +25,9 @@ func TestReadsAreLinearizable(t *testing.T) {
 			if r := c.want((i+1+i/4)%4, 200, value, "GET maps/c?key=k", ""); r.header.Get(staleHeader) != "" {
 				c.t.Errorf("read %d is marked as stale", i)
 			}
+			if r := c.want(i%4, 200, value, "GET maps/c?key=k&strong=false", ""); r.header.Get(staleHeader) != "" {
+				c.t.Errorf("read %d is marked as stale although there is a quorum", i)
+			}
 		}
 		if groups := c.Node(outsider).Status().Groups; len(groups) > 0 {
 			c.t.Errorf("the node without replicas has joined %d groups", len(groups))
@@ -62,19 +65,17 @@ func TestWithoutQuorum(t *testing.T) {
 		pending.Wait()
 		time.Sleep(5 * time.Second) // An idle group takes longer to notice the partition.
 		c.want(1, 200, "", "PUT maps/c?key=k", "2")
+		c.want(1, 200, "", "PUT maps/c?key=new", "2")
 
 		for _, node := range servers {
-			for _, request := range []string{"GET maps/c?key=k&strong", "PUT maps/c?key=k", "POST queues/c/take"} {
+			for _, request := range []string{"GET maps/c?key=k", "GET maps/c?key=new", "GET maps/c", "GET maps/c?key=k&strong", "PUT maps/c?key=k", "POST queues/c/take"} {
 				if r := c.want(node, 503, `"effect":"none"`, request, "3"); r.took > 2*time.Second || !strings.Contains(r.body, "is offline") {
 					c.t.Errorf("node %d: %s took %v: %s", node, request, r.took, r.body)
 				}
 			}
 			c.want(node, 503, "", "GET follow?of=maps/c&heartbeat=1s", "")
-			if r := c.want(node, 200, "1", "GET maps/c?key=k", ""); r.header.Get(staleHeader) != "true" {
-				c.t.Errorf("node %d: the read is not marked as stale", node)
-			}
-			if r := c.want(node, 200, "1", "GET maps/c?key=k&strong=false", ""); r.took > time.Second {
-				c.t.Errorf("node %d: a stale read took %v", node, r.took)
+			if r := c.want(node, 200, "1", "GET maps/c?key=k&strong=false", ""); r.took > time.Second || r.header.Get(staleHeader) != "true" {
+				c.t.Errorf("node %d: a stale read took %v, and has the headers %v", node, r.took, r.header)
 			}
 			if err := Ready(c.t.Context(), c.handlers[node]); err == nil {
 				c.t.Errorf("node %d is ready", node)
@@ -158,7 +159,7 @@ func TestWaitAndTimeoutWithoutQuorum(t *testing.T) {
 		sendAll(probeInterval+probeTimeout, waitParam) // The servers have not detected the outage yet.
 		time.Sleep(10 * time.Second)
 		sendAll(0, waitParam)
-		sendAll(staleTimeout, timeoutParam)
+		sendAll(0, timeoutParam)
 	})
 }
 

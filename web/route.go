@@ -38,8 +38,6 @@ type route struct {
 	// repeatable is set if a write can be repeated at any server without deduplication. It ignores the Idempotency-Key
 	// and Mosaik-Server headers.
 	repeatable bool
-	// neverStale is set if a read fails without a quorum, as if it had the parameter strong.
-	neverStale bool
 
 	metrics routeMetrics
 

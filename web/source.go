@@ -151,7 +151,7 @@ func sourceRoutes() (routes []*route) {
 		}
 		path := "api/" + k.path + "/{name}/sources"
 		routes = append(routes,
-			&route{method: "GET", path: path + "/list", summary: "List the sources of sequence numbers by name", serve: listSources, response: sourcePage{}, neverStale: true,
+			&route{method: "GET", path: path + "/list", summary: "List the sources of sequence numbers by name", serve: listSources, response: sourcePage{},
 				params: []param{{"after", stringParam, "Start after this name. Pass the next field of the previous page."}, limitParam, timeoutParam}},
 			&route{method: "POST", path: path + "/delete", summary: "Delete a source, so that its numbers are accepted again", serve: deleteSource, response: outcome{},
 				params: []param{sourceParam, timeoutParam}, required: []param{sourceParam}})

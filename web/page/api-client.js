@@ -120,7 +120,7 @@ export class Conflict extends Error {
 }
 
 /**
- * @typedef {{status: number, ok: boolean, value?: any, json: string, etag: string | null, server: string | null}} Response
+ * @typedef {{status: number, ok: boolean, value?: any, json: string, etag: string | null, server: string | null, stale: boolean}} Response
  */
 
 /**
@@ -160,6 +160,7 @@ export class ApiClient {
 	error;
 	/** @type {boolean | undefined} undefined until the server has reported it */
 	writable;
+	stale = false; // The view was read while no quorum was reachable.
 
 	/**
 	 * @param {string} kind
@@ -296,7 +297,7 @@ export class ApiClient {
 				const server = response.headers.get("Mosaik-Server");
 				this.server = server ?? this.server;
 				const json = (await response.text()).trim();
-				return { status, ok, json, value: status === 204 ? undefined : parse(json), etag: response.headers.get("ETag"), server };
+				return { status, ok, json, value: status === 204 ? undefined : parse(json), etag: response.headers.get("ETag"), server, stale: response.headers.has("Mosaik-Stale") };
 			}
 		} catch {
 			return undefined;
@@ -318,11 +319,23 @@ export class ApiClient {
 	}
 
 	/**
+	 * getShown is like get, but accepts stale data, so that the view also works without a quorum. An action must not depend on its result.
+	 * @param {string} rest
+	 * @param {(response: Response) => unknown} [isExpected]
+	 */
+	async getShown(rest, isExpected) {
+		const response = await this.get(`${rest}${rest.includes("?") ? "&" : "?"}strong=false`, isExpected);
+		this.stale = response.stale;
+		return response;
+	}
+
+	/**
 	 * lookUp reads an element, and returns undefined if the collection does not have it.
 	 * @param {string} rest
+	 * @param {ApiClient["get"]} [get] reads the path
 	 */
-	async lookUp(rest) {
-		const response = await this.get(rest, ({ status, value }) => status === 404 && value?.field);
+	async lookUp(rest, get = this.get) {
+		const response = await get.call(this, rest, ({ status, value }) => status === 404 && value?.field);
 		return response.ok ? response : undefined;
 	}
 

@@ -78,8 +78,8 @@ export class CollectionClient extends ApiClient {
 	onEvent(c) {
 		if (c.kind === "reset" || c.kind === "ready") {
 			this.resetting = c.kind === "reset"; // The elements that follow a reset are not changes.
-			this.scheduleRead();
 		}
+		this.scheduleRead();
 		if (this.resetting || ["ready", "online", "offline"].includes(c.kind)) {
 			return;
 		}
@@ -88,7 +88,6 @@ export class CollectionClient extends ApiClient {
 		const what = c.new ?? (c.kind === "gap" ? c.why : undefined);
 		this.changes.unshift({ n: this.changeCount, at: new Date().toISOString(), kind: c.kind, text: [text(where), literal(what)].filter(Boolean).join(" = ").slice(0, 200) });
 		this.changes.length = Math.min(this.changes.length, maxChanges);
-		this.scheduleRead();
 	}
 
 	async loadAccess() {
@@ -98,11 +97,11 @@ export class CollectionClient extends ApiClient {
 	/** @returns {Promise<Row[]>} */
 	async load() {
 		if (this.single) {
-			const response = await this.lookUp("");
+			const response = await this.lookUp("", this.getShown);
 			return response ? [{ id: "value", value: response.value }] : [];
 		}
 		const page = await this.pager.read(async (after) => {
-			const { entries, elements, next } = (await this.get(query({ limit: pageSize, after, prefix: this.prefix }))).value;
+			const { entries, elements, next } = (await this.getShown(query({ limit: pageSize, after, prefix: this.prefix }))).value;
 			const first = after === "" ? 0 : Number(after) + 1; // position of a list's first row
 			const rows = entries ?? elements.map((element, i) => (this.kind === "set" ? { key: element } : { key: first + i, value: element }));
 			return { rows: rows.map((row) => ({ ...row, id: text(row.key) })), next };

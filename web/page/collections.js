@@ -13,7 +13,7 @@ import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
 import { QueueClient } from "./queue-client.js";
 import { queueView } from "./queue.js";
-import { actionsColumn, failure, inFull, pages } from "./rows.js";
+import { actionsColumn, failure, inFull, pages, readState } from "./rows.js";
 import { backupAge } from "./storage.js";
 
 /** @import {Row} from "./collection-client.js" */
@@ -107,7 +107,7 @@ const views = { queue: { Client: QueueClient, view: queueView }, log: { Client: 
 function elementsView(s) {
 	const labels = { key: s.keyed && (s.kind === "set" ? "Element" : "Key"), value: s.valued && "Value", action: s.single ? "Set" : "Add" };
 	return {
-		main: h("section", { class: "panel", "aria-label": "Content" }, toolbar(s), failure(s.error), canAdd(s) && addForm(s, labels, (key, value) => s.add(key, value)), content(s)),
+		main: h("section", { class: "panel", "aria-label": "Content" }, toolbar(s), readState(s), canAdd(s) && addForm(s, labels, (key, value) => s.add(key, value)), content(s)),
 		side: panel("Latest changes", s.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, s.changes.map((c) =>
 			h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
 	};

@@ -54,7 +54,8 @@ export class LogClient extends ApiClient {
 
 	async load() {
 		const { view, deadLetters } = this;
-		const info = await this.readInfo();
+		/** @type {Info} */
+		const info = (await this.getShown("")).value;
 		this.info = info; // It remains readable without a quorum, unlike the items.
 		this.consumers = consumersOf(info);
 		const from = Math.max(info.oldest, view.backward ? Math.min(view.offset, info.next) - pageSize : view.offset);

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { count, exactTime, number, size, span } from "./format.js";
 import { emptyState, facts, mark, panel, table } from "./parts.js";
 import { checkPosition, parsePosition, parseTarget, positionHint } from "./position.js";
-import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, timestamp } from "./rows.js";
+import { actionsColumn, button, expandableTable, inFull, pageButton, pages, preview, readState, timestamp } from "./rows.js";
 
 /** @import {Consumer, Info, Item, LogClient, Move} from "./log-client.js" */
 
@@ -167,7 +167,7 @@ function itemsPanel(s) {
 				h("button", null, "Go"),
 				button("Oldest", () => s.goTo("oldest")),
 				button("Follow", () => (s.following ? s.stopFollowing() : s.follow()), { "aria-pressed": String(s.following) }))),
-		failure(s.error),
+		readState(s),
 		s.loaded ? items(s) : !s.error && emptyState("Loading…"));
 }
 

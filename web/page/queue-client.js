@@ -75,8 +75,9 @@ export class QueueClient extends ApiClient {
 	}
 
 	async load() {
-		const stats = await this.readStats();
-		const [jobs, policy, schedules] = await Promise.all([this.readJobs(stats), this.get("/jobs/policy"), this.readSchedules().catch((error) => error)]);
+		const stats = (await this.getShown("/jobs/stats")).value;
+		const scheduled = this.getShown("/jobs/schedules").then(({ value }) => value.schedules, (error) => error);
+		const [jobs, policy, schedules] = await Promise.all([this.readJobs(stats), this.getShown("/jobs/policy"), scheduled]);
 		return { jobs, stats, policy: policy.value, schedules };
 	}
 
@@ -104,7 +105,7 @@ export class QueueClient extends ApiClient {
 				return { rows: [] };
 			}
 			const rest = state === "completed" ? `/jobs/completed${query({ limit: pageSize, after })}` : query({ limit: pageSize, after, state });
-			const { ok, value } = await this.get(rest, (response) => after && response.value?.code === "aborted");
+			const { ok, value } = await this.getShown(rest, (response) => after && response.value?.code === "aborted");
 			if (!ok) { // The cursor would fail on every reload.
 				this.outcome = "The queue was restored or merged, so the listing starts again.";
 			}

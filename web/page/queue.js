@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { count, exactTime, number, rate, short, span, time } from "./format.js";
 import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
 import { countOf, states } from "./queue-client.js";
-import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, timestamp } from "./rows.js";
+import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, readState, timestamp } from "./rows.js";
 
 /** @import {Job, QueueClient, Schedule} from "./queue-client.js" */
 
@@ -67,7 +67,7 @@ function jobsPanel(s, now) {
 	return h("section", { class: "panel", key: "jobs", "aria-label": "Jobs" },
 		h("header", null, h("h2", null, s.key ? "Job" : `${states[s.state]} jobs`), h("div", { class: "tools" }, s.writable && bulkActions(s),
 			h("form", { key: "search", onsubmit: search }, h("input", { name: "key", type: "search", value: s.key, placeholder: "Find a key", "aria-label": "Find the job with this key", autocomplete: "off" })))),
-		failure(s.error),
+		readState(s),
 		s.jobs?.length > 0 ? jobTable(s, now) : emptyState(s.jobs ? whyEmpty(s) : !s.error && "Loading…"),
 		pages(s, s.pager),
 		s.pager.before.length > 0 && h("p", { class: "nothing" }, "Jobs that have arrived or changed their state since the first page may be missing. ",

@@ -29,6 +29,14 @@ export function failure(error) {
 }
 
 /**
+ * readState displays why a view cannot be read, or that it may be outdated.
+ * @param {{error: Error | undefined, stale: boolean}} view
+ */
+export function readState({ error, stale }) {
+	return [stale && h("div", { class: "refused", role: "status" }, h("p", null, "No quorum is reachable, so this data may be stale.")), failure(error)];
+}
+
+/**
  * pageButton returns a button that turns the page, and then shows the beginning of its panel.
  * @param {string} label
  * @param {() => Promise<void>} turn

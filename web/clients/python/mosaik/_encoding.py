@@ -120,5 +120,5 @@ def parameters(**values: Any) -> dict[str, Any]:
 
 
 def consistency(strong: bool) -> str:
-    """Return the value of the parameter "strong". If it were omitted, the server could fall back to a stale read."""
+    """Return the value of the parameter "strong". Without it, a server of v0.15 may return stale data."""
     return "true" if strong else "false"
