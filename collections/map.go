@@ -12,8 +12,8 @@ import (
 )
 
 // MapReader is a read-only handle to a replicated map. Its methods are safe for concurrent use. Reads are local and may
-// be stale; see [MapReader.Strong]. After a restart, they wait until the node has replayed its own store, as [groups.Group.Query]
-// describes. They skip the entries that V cannot hold, which Status reports.
+// be stale; see [MapReader.Strong]. The first reads wait until the replica has synchronized, for up to ten seconds, or until the
+// node has replayed its own store, as [groups.Group.Query] describes. Reads skip the entries that V cannot hold, which Status reports.
 type MapReader[K comparable, V any] struct{ *handle }
 
 // Map is a replicated map that this node reads and writes.

@@ -49,6 +49,10 @@ func (hooks) Restore(ctx context.Context, store logstore.Store, group id.ID, r i
 
 func (hooks) Delay(group any) grouphealth.Delay { return handleOf(group).delay() }
 
+func (hooks) AwaitFirstSync(ctx context.Context, group any) error {
+	return handleOf(group).host.AwaitFirstSync(ctx)
+}
+
 func (hooks) IsFull(group any) bool { return handleOf(group).host.Full() }
 
 func (hooks) Denials(group any) map[PeerID]string { return handleOf(group).denials() }

@@ -77,6 +77,9 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 // short unless the state machine is slow. If ctx is done first, the query fails with the context's error.
 // Queries also wait while the member replaces a state that does not fit twice into the node's memory limit.
 //
+// On a member without a stored state, weak queries wait until it has been online, or until discovery has found no other member.
+// Ten seconds after the first query, they read the local state anyway, and the log and [Status.Note] report that.
+//
 // After a restart, a weak query waits until the member has restored its stored snapshot and replayed its log, which needs no
 // quorum. After a crash, only a leader can confirm the last commands in that log. The query waits for one for up to twice
 // [Consensus.ElectionTimeout], and then reads the state without them.
@@ -93,7 +96,7 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 		if err := g.host.Err(); err != nil {
 			return none, notApplied(op, err)
 		}
-		if err := g.host.Replay.Await(ctx, g.host.Done()); err != nil {
+		if err := g.awaitState(ctx); err != nil {
 			return none, g.queryWaitError(op, err)
 		}
 		res, err := g.adapter.query(ctx, g.host.Done(), q)
@@ -112,6 +115,17 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 	default:
 		return none, notApplied(op, fmt.Errorf("unknown %v", consistency))
 	}
+}
+
+// awaitState waits until the member has a state for a weak query.
+func (g *Group[C, Q, R]) awaitState(ctx context.Context) error {
+	// A collection also uses weak queries for its status and its writes, so it chooses which of them wait for other members.
+	if isCollection := g.formats != nil; !isCollection {
+		if err := g.host.AwaitFirstSync(ctx); err != nil {
+			return err
+		}
+	}
+	return g.host.Replay.Await(ctx, g.host.Done())
 }
 
 // strongQuery runs a linearizable query.

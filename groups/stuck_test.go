@@ -35,7 +35,11 @@ func wantStuck(t *testing.T, g *counterGroup, reason string, causes ...error) {
 	check("feed", err)
 	_, err = g.Query(t.Context(), struct{}{}, groups.Strong)
 	check("strong read", err)
-	equal(t, "weak read", query(t, g, groups.Weak), groups.Result[int64]{})
+	res, err := g.Query(t.Context(), struct{}{}, groups.Weak) // waits in vain for the first synchronization
+	equal(t, "weak read", res, groups.Result[int64]{})
+	if note := g.Status().Note; err != nil || !strings.Contains(note, "local reads may miss existing data") {
+		t.Errorf("weak read: %v, with the note %q", err, note)
+	}
 }
 
 // A member whose Restore fails reports the error and fails its calls without sending them. It goes online once Restore

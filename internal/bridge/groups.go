@@ -30,6 +30,9 @@ var Groups interface {
 	// Delay returns the current delay of the calls.
 	Delay(group any) grouphealth.Delay
 
+	// AwaitFirstSync waits as the first weak query of a new member does. The weak queries of a collection do not wait by themselves.
+	AwaitFirstSync(ctx context.Context, group any) error
+
 	// IsFull reports whether the member lacks the disk space or the memory for commands that add data.
 	IsFull(group any) bool
 

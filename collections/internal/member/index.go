@@ -153,6 +153,7 @@ func (c *replicaView) Get(a *coding.Lookup) bool {
 	a.Found = false
 	a.Expires = 0
 	a.RowCount = 0
+	_ = c.awaitFirstSync(context.Background()) // the query fails as well
 	_, _ = c.group.Query(context.Background(), a.Query, groups.Weak)
 	if a.RowCount > 0 {
 		c.recordIndexMiss(a)

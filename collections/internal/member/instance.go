@@ -28,6 +28,8 @@ type instance struct {
 	tickets bool
 	// observer is set until a voting handle is opened. An observer has no vote and cannot bootstrap the collection.
 	observer atomic.Bool
+	// mayRead is set once local reads need not wait; see awaitFirstSync.
+	mayRead atomic.Bool
 	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
 	// hasGrace is set for a lock beyond one host; see gracePeriod.

@@ -153,7 +153,10 @@ const closingReadTimeout = 2 * time.Second
 
 // The following methods implement engine.Backend.
 
-func (c *member) read(f func(*stateMachine)) { c.queryOrClose(c.closing, f) }
+func (c *member) read(f func(*stateMachine)) {
+	_ = c.awaitFirstSync(context.Background()) // the query fails as well
+	c.queryOrClose(c.closing, f)
+}
 
 func (c *member) inspect(f func(*stateMachine)) { c.queryOrClose(c.closingSkipsReplay, f) }
 
@@ -167,7 +170,12 @@ func (c *member) queryOrClose(closing context.Context, f func(*stateMachine)) {
 	}
 }
 
-func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.CallMode) error {
+func (c *member) Perform(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
+	if mode == exchange.CallStale {
+		if err := c.awaitFirstSync(ctx); err != nil {
+			return err
+		}
+	}
 	return serveExchange(ctx, c, x, nil)
 }
 

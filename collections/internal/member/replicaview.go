@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"iter"
@@ -10,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge"
@@ -37,10 +39,10 @@ type replicaView struct {
 
 // inspector provides a state machine.
 type inspector interface {
-	// read calls f with the state machine, unless the handle is closed. f must not modify it. After a restart, read waits for the
-	// replay of the node's store.
+	// read calls f with the state machine, unless the handle is closed. f must not modify it. It waits for the replay of the
+	// node's store after a restart, and for the first synchronization of a new replica.
 	read(f func(*stateMachine))
-	// inspect is like read, but does not wait for the replay. It is for opening and closing a handle, for background work, and for
+	// inspect is like read, but waits for neither. It is for opening and closing a handle, for background work, and for
 	// the steps of calls that must end with their context.
 	inspect(f func(*stateMachine))
 }
@@ -51,16 +53,46 @@ func (c *replicaView) runQuery(ctx context.Context, q coding.Query, consistency 
 	return err
 }
 
-// awaitReplay waits until read would not wait for the replay.
+// awaitReplay waits for the replay of the node's store.
 func (c *replicaView) awaitReplay(ctx context.Context) error {
 	return c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak)
 }
 
-func (c *replicaView) Length() (n int) {
+// awaitFirstSync keeps the first reads of a new replica from reporting existing data as missing. It does not wait once the handle
+// starts to close.
+func (c *replicaView) awaitFirstSync(ctx context.Context) error {
+	if c.instance.mayRead.Load() || c.closing.Err() != nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.closing, cancel)()
+	switch err := bridge.Groups.AwaitFirstSync(ctx, c.group); {
+	case err == nil:
+		c.instance.mayRead.Store(true)
+	case c.closing.Err() == nil:
+		return fault.AsNotApplied(err)
+	}
+	return nil
+}
+
+// awaitState waits until read would not wait.
+func (c *replicaView) awaitState(ctx context.Context) error {
+	return cmp.Or(c.awaitFirstSync(ctx), c.awaitReplay(ctx))
+}
+
+// Length implements Handle.
+func (c *replicaView) Length() int {
+	_ = c.awaitFirstSync(context.Background()) // a closed handle is empty
+	return c.length(c.state.read)
+}
+
+// length returns the number of elements. read is a method of the state.
+func (c *replicaView) length(read func(func(*stateMachine))) (n int) {
 	if c.Kind == engine.KindLog {
 		return c.logLength()
 	}
-	c.state.read(func(m *stateMachine) {
+	read(func(m *stateMachine) {
 		n = m.data.Len()
 		if c.Kind.Rows != replica.KindQueue && m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.Now())
@@ -114,7 +146,7 @@ func (c *replicaView) ReadRow(ctx context.Context, checks []replica.Check) (row 
 
 // Export implements engine.Handle.
 func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
-	if err := c.awaitReplay(ctx); err != nil {
+	if err := c.awaitState(ctx); err != nil {
 		return err
 	}
 	f := c.frozen()
@@ -167,6 +199,9 @@ func (c *replicaView) Entry(key any) *engine.Row {
 
 // Cell implements Handle.
 func (c *replicaView) Cell(ctx context.Context) (r *engine.Row, err error) {
+	if err := c.awaitFirstSync(ctx); err != nil {
+		return nil, err
+	}
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		if x, ok := m.data.Table().Get(""); ok {
 			r = new(c.Coder.RowOf(m.data.Schema(), "", "", x.Value))

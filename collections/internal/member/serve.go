@@ -193,7 +193,7 @@ func serveDescribe(ctx context.Context, m *member, x *exchange.Describe) error {
 	if err != nil {
 		return err
 	}
-	x.Length = m.Length()
+	x.Length = m.length(m.state.inspect)
 	if x.WithStatus {
 		x.Status = new(m.replicaStatus())
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -52,7 +53,7 @@ func (c *replicaView) summary() exchange.Status {
 
 // replicaStatus returns the status without checking the handle's types.
 func (c *replicaView) replicaStatus() exchange.Status {
-	length := c.Length()
+	length := c.length(c.state.inspect)
 	s := c.summary()
 	s.Len = length
 	var schema replica.Schema
@@ -89,6 +90,9 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	}
 	s.AddNote(blockedNote(int(c.instance.blockingDeadLetters.Get())))
 	s.AddNote(c.instance.skippedJobs.Note())
+	if strings.Contains(s.Group.Note, grouphealth.UnsyncedNote) {
+		s.AddNote(grouphealth.UnsyncedNote)
+	}
 	if s.Online {
 		s.AddNote(c.graceNote(0))
 	}

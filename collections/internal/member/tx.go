@@ -88,7 +88,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 	if err != nil {
 		return 0, err
 	}
-	if err := c.awaitReplay(ctx); err != nil { // no commit checks the reads of a transaction that writes nothing
+	if err := c.awaitState(ctx); err != nil { // no commit checks the reads of a transaction that writes nothing
 		return 0, err
 	}
 	identity := id.TentativeIdentity(nil)

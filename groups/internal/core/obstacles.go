@@ -41,6 +41,19 @@ func (r *Replica) SetObstacles(now time.Duration, s Survey) {
 	}
 }
 
+// FindsNoHistory implements Engine.
+func (r *Replica) FindsNoHistory() bool {
+	j := &r.joiner
+	if r.halted() || !j.historyID.IsZero() || !j.lastHistory.IsZero() {
+		return false
+	}
+	e := j.evidence()
+	allUnjoined := len(j.bondedIf((*peer).unjoined)) == len(j.bonded())
+	startsWithData := e.Restoring || j.cfg.HasSeed
+	// A seed host may be silent only because its route is late.
+	return bootstrap.Judge(e).New && allUnjoined && !startsWithData && !j.hasObstacle(bootstrap.SilentSeed)
+}
+
 // hasObstacle reports whether this member is unjoined, and has an obstacle of a kind.
 func (j *joiner) hasObstacle(k bootstrap.Kind) bool {
 	return j.historyID.IsZero() && slices.ContainsFunc(j.survey.Obstacles, func(o Obstacle) bool { return o.Kind == k })

@@ -75,6 +75,7 @@ func (e *fakeEngine) ProcessExited(_ time.Duration, nonce uint64) {
 	e.exited = append(e.exited, nonce)
 }
 func (e *fakeEngine) SetListedPeers(time.Duration, []id.PeerID) { defer e.enter()() }
+func (e *fakeEngine) FindsNoHistory() bool                      { return false }
 func (e *fakeEngine) SkipDelay(time.Duration)                   { defer e.enter()() }
 func (e *fakeEngine) SetObstacles(time.Duration, core.Survey)   { defer e.enter()() }
 func (e *fakeEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {

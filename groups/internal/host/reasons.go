@@ -229,6 +229,7 @@ func (g *Group) notes(s *State) reason.List {
 	notes.Add(status.CodeOlderHistory, older)
 	notes.Add(status.CodeWritesDropped, cmp.Or(g.copies.dropNote(s), g.copies.keptCopyNote(s)))
 	notes.Add(status.CodeMemberLagging, s.lagNote(g.store.syncLatency()))
+	notes.Add(status.CodeCatchingUp, g.firstSyncNote())
 	notes.Add(status.CodeVotePending, s.voteNote(g.svc.now()))
 	for _, n := range s.Notes {
 		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply

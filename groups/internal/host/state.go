@@ -183,6 +183,7 @@ func (l *loop) publish(status *core.Status) {
 	}
 	if status.Online {
 		l.publishReset()
+		l.endFirstSync()
 		l.store.finishIDChange()
 	}
 	if status.Online && len(status.Members) > 1 {

@@ -29,3 +29,6 @@ type SkipReplay struct{}
 
 // ErrReleased is the error of a query with SkipReleased, and of a snapshot while the state is released.
 var ErrReleased = errors.New("groups: this member has released its state to make room for a snapshot")
+
+// UnsyncedNote is part of the note of a new member whose local reads have stopped waiting for the state of the group.
+const UnsyncedNote = "local reads may miss existing data, because this new member has not synchronized with the group yet"
