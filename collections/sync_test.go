@@ -360,7 +360,12 @@ func TestSyncConcurrentReads(t *testing.T) {
 		}
 		written := make(chan error)
 		go func() {
-			_, err := addRange(t.Context(), t.w, 0, 10_000)
+			var err error
+			// The writes must outlast the first read, which waits until the reader is online.
+			for from := 0; from < 10_000 && err == nil; from += 2000 {
+				_, err = addRange(t.Context(), t.w, from, from+2000)
+				time.Sleep(50 * time.Millisecond)
+			}
 			written <- err
 		}()
 		states := 0
