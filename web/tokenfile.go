@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,12 +17,13 @@ import (
 )
 
 // TokenFile is like [Token], but reads the token from a regular file. The file may have several tokens, one per line, so
-// that clients can move to a new token while the old token is still valid. It may also have blank lines, and comment lines
-// that start with "#". A token consists of letters, digits and "-._~+/", as hexadecimal, Base64 and UUIDs do;
-// docs/reference/security.md has the grammar. Any other line is an error, and so is a file without a token.
+// that clients can move to a new token while the old token is still valid. Each of them must then be a UUID, a JWT, or at
+// least 32 hexadecimal or Base64 characters; docs/reference/security.md has the grammar. The file may also have blank lines,
+// and comment lines that start with "#". Any other line is an error, and so is a file without a token.
 //
-// Changes apply within a second, and end the requests whose token was removed. If the file becomes unreadable or invalid, or
-// ends in the middle of a previous token, the previous tokens remain valid and the node's log and status have a warning.
+// Changes apply within a second, and end the requests whose token was removed. A version with only comments removes all tokens,
+// and clients still need a token. If the file becomes empty, unreadable or invalid, or ends in the middle of a previous token,
+// the previous tokens remain valid. In all these cases, the node's log and status have a warning.
 func TokenFile(path string) Option {
 	return func(o *options) error {
 		file := &tokenFile{source: fileutil.Reloader[[]string]{
@@ -46,14 +48,19 @@ type tokenFile struct {
 type tokenFileState struct {
 	tokens  []*staticToken
 	lines   []string // the text of each token
-	warning string   // why the file is unusable; empty if it is usable
+	warning string   // why the file is unusable or has no token; otherwise empty
 }
 
-// reload publishes the current tokens, and ends the lifetime of removed tokens. It must not be called concurrently.
+// reload publishes the current tokens, and ends the lifetime of removed tokens. It returns an error if the file is unusable or
+// has no token. It must not be called concurrently.
 func (f *tokenFile) reload() error {
 	previous, next := f.state.Load(), new(tokenFileState)
 	lines, err := f.source.Load(time.Now())
-	if err != nil {
+	switch {
+	case len(lines) == 0:
+		err = cmp.Or(err, fmt.Errorf("%s: %w", f.source.Path, tokentext.ErrOnlyComments))
+		next.warning = fmt.Sprintf("no static token is valid, and the server cannot restart with this token file: %v", err)
+	case err != nil:
 		next.warning = fmt.Sprintf("cannot use the token file, so the previous tokens remain valid: %v", err)
 	}
 	next.lines = lines
@@ -110,10 +117,13 @@ func mergeTokens(previous, next []string) []string {
 // tokenFileParser parses the successive versions of one token file.
 type tokenFileParser struct{ previous []string }
 
-// parse rejects a version that ends in the middle of a previous token, because a partly written file would otherwise make a
-// prefix of that token valid.
+// parse returns no tokens for a version with only comments. It rejects a version that ends in the middle of a previous token,
+// because a partly written file would otherwise make a prefix of that token valid.
 func (p *tokenFileParser) parse(text []byte) ([]string, error) {
 	tokens, err := tokentext.Tokens(text, MinTokenLength)
+	if errors.Is(err, tokentext.ErrOnlyComments) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.Address, "http", address, usage)
 	flags.StringVar(&f.CertFile, "tls-cert", "", "PEM `file` with the certificate chain for HTTPS; it is reloaded when it changes")
 	flags.StringVar(&f.KeyFile, "tls-key", "", "PEM `file` with the private key of the certificate; it is reloaded when it changes")
-	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters, or with several, one per line; it is reloaded when it changes (default $"+webTokenEnv+")")
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters, or with several of at least 32 random characters, one per line; it is reloaded when it changes (default $"+webTokenEnv+")")
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
 	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")

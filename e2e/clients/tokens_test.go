@@ -58,15 +58,25 @@ func TestSharedTokenFile(t *testing.T) {
 	} {
 		files = append(files, file{text: text, token: first})
 	}
-	for _, token := range []string{first[:16], "/f86D081884c7d659a2fea==", "correct-horse-battery", "eyJhbGc.eyJzdWIi.c2ln"} {
-		files = append(files, file{text: token + "\n", token: token})
+	for _, token := range []string{
+		first[:16], first[:31], "/f86D081884c7d659a2fea==", "+/86D081884c7d659a2fea==", "correct-horse-battery", "MOSAIK_WEB_TOKEN",
+		"api.shop.example.com", "billing-worker-production-2027-01-09", "Billing-Worker-Production-Tokens", "Billing-Worker-Production-2027",
+	} {
+		files = append(files, file{text: token + "\n", token: token}, file{text: token + "\n" + second, failure: "line 1 is not a token"})
+	}
+	for _, token := range []string{
+		"+/Zk3mQ1vT8wYb0nHc5LxR7uJd2sAe9fGi4oPq6tVyE=", strings.Repeat("/", 42) + "8=", strings.Repeat("A", 43) + "=",
+		"_-Zk3mQ1vT8wYb0nHc5LxR7uJd2sAe9f", "0F8FAD5B-d9cb-469f-a165-70867728950e", "eyJhbGc.eyJzdWIi.c2ln",
+	} {
+		files = append(files, file{text: token + "\n", token: token}, file{text: token + "\n" + second, token: token})
 	}
 	for _, line := range []string{
 		first[:15], "production-tokens:", "[production-tokens]", "--------------------", "--production-tokens--", "//production-tokens",
 		"=====production=====", "MOSAIK_WEB_TOKEN=", "mosaik_web_token=", "TOKEN=" + second, "Bearer " + second, second + " # worker",
-		second + "," + second, `"` + second + "'", `" ` + second + `"`, second + "é", second + "\x1c",
+		second + "," + second, `"` + second + "'", `" ` + second + `"`, second + "é", second + "\x1c", "//" + second, strings.Repeat("/", 44),
 	} {
-		files = append(files, file{text: "# shop\r\n" + first + "\n" + line + "\n", failure: "line 3 is not a token"})
+		files = append(files, file{text: "# shop\r\n" + first + "\n" + line + "\n", failure: "line 3 is not a token"},
+			file{text: line, failure: "line 1 is not a token"})
 	}
 	files = append(files, file{failure: "it has no token"}, file{text: "\ufeff# shop\n \n", failure: "it has no token"},
 		file{text: first + "\n# B\xfcro\n", failure: "line 2: the text is not UTF-8"},

@@ -5058,7 +5058,11 @@ var maxTokenFileBytes = 1 << 20;
 var minTokenLength = 16;
 var blanks = String.raw`[\s\x85]*`;
 var commentOrBlank = new RegExp(`^${blanks}(?:#|$)`);
-var tokenLine = new RegExp(String.raw`^${blanks}(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1${blanks}$`);
+var tokenLine = new RegExp(String.raw`^${blanks}(["']?)([\w.~+/-]+=*)\1${blanks}$`);
+var decorated = /^[._~+/-]{2}|=$/;
+var opensslBase64 = /^[A-Za-z0-9+/]{42}[A-Za-z0-9]=$/;
+var generatedToken = /^(?:[A-Za-z0-9+/]{32,}=*|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}|eyJ[\w-]+\.[\w-]+\.[\w-]+)$/;
+var urlSafeWithDigit = /^(?=.*\d)[\w-]{32,}=*$/;
 var Token = class {
   value = "";
   accepted = false;
@@ -5129,19 +5133,29 @@ async function readToken(path) {
   if (undecoded >= 0) {
     throw invalid("tokenFile", `${prefix}: line ${undecoded + 1}: the text is not UTF-8; save it as UTF-8`);
   }
-  const bad = lines.findIndex((line) => !tokenIn(line) && !commentOrBlank.test(line));
-  if (bad >= 0) {
-    const rule = `a token has at least ${minTokenLength} letters, digits and -._~+/, like the output of "openssl rand -hex 32"`;
-    throw invalid("tokenFile", `${prefix}: line ${bad + 1} is not a token or a # comment; ${rule}`);
+  const entries = lines.flatMap(
+    (line, i) => commentOrBlank.test(line) ? [] : { number: i + 1, token: tokenIn(line) }
+  );
+  if (entries.length === 0) throw invalid("tokenFile", `${prefix}: it has no token`);
+  const several = entries.length > 1;
+  const bad = entries.find(({ token }) => !token || several && !isUnmistakable(token));
+  if (bad) {
+    const rule = several ? "in a file with several entries, a token is a UUID, a JWT, or a random string of at least 32 hexadecimal or Base64 characters" : `a token is a random string of at least ${minTokenLength} letters, digits and -._~+/`;
+    const reason = `line ${bad.number} is not a token or a # comment; ${rule}, like the output of "openssl rand -hex 32"`;
+    throw invalid("tokenFile", `${prefix}: ${reason}`);
   }
-  const token = lines.map(tokenIn).find(Boolean);
-  if (!token) throw invalid("tokenFile", `${prefix}: it has no token`);
-  return token;
+  return entries[0].token;
 }
 function tokenIn(line) {
   const token = tokenLine.exec(line)?.[2] ?? "";
-  const isAssignment = token.endsWith("=") && !(/[a-z]/.test(token) && /[A-Z]/.test(token));
-  return token.length >= minTokenLength && !isAssignment ? token : "";
+  const mayBeBase64 = hasBothCases(token) || opensslBase64.test(token);
+  return token.length >= minTokenLength && (mayBeBase64 || !decorated.test(token)) ? token : "";
+}
+function isUnmistakable(token) {
+  return generatedToken.test(token) || urlSafeWithDigit.test(token) && hasBothCases(token);
+}
+function hasBothCases(text) {
+  return /[a-z]/.test(text) && /[A-Z]/.test(text);
 }
 function checkedToken(text, origin) {
   if (typeof text !== "string") throw invalid("token", `${origin} must be a string, not ${typeof text}`);

@@ -3,6 +3,7 @@
 package tokentext
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"iter"
@@ -13,23 +14,34 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
+// ErrOnlyComments reports a file that has comments and no other text. Unlike an empty file, it is not a side effect of copying.
+var ErrOnlyComments = errors.New(`it has no token, only comments; "openssl rand -hex 32" generates one`)
+
 // Tokens returns the tokens of a file, one per line and optionally in quotes. It fails if [input.Decode] does, if there is no
-// token, or if one of the [Lines] is not a token with at least minLength characters. The error omits the text of the line,
-// which may be a secret.
+// token, or if one of the [Lines] is not a token. A single token needs minLength characters. Each of several tokens must have
+// the form of a generated token, so that a label gives no access. The error omits the text of the line, which may be a secret.
 func Tokens(text []byte, minLength int) (tokens []string, err error) {
 	if text, err = input.Decode(text); err != nil {
 		return nil, err
 	}
+	var numbers []int
 	for number, line := range Lines(text) {
-		token := unquote(line)
-		if len(token) < minLength || !isToken(token) {
-			return nil, fmt.Errorf("line %d is not a token or a # comment; a token has at least %d letters, digits and -._~+/, "+
-				`like the output of "openssl rand -hex 32"`, number, minLength)
-		}
-		tokens = append(tokens, token)
+		numbers, tokens = append(numbers, number), append(tokens, unquote(line))
+	}
+	if tokens == nil && bytes.ContainsRune(text, '#') {
+		return nil, ErrOnlyComments
 	}
 	if tokens == nil {
 		return nil, errors.New(`it has no token; "openssl rand -hex 32" generates one`)
+	}
+	several, rule := len(tokens) > 1, fmt.Sprintf("a token is a random string of at least %d letters, digits and -._~+/", minLength)
+	if several {
+		rule = "in a file with several entries, a token is a UUID, a JWT, or a random string of at least 32 hexadecimal or Base64 characters"
+	}
+	for i, token := range tokens {
+		if len(token) < minLength || !isToken(token) || several && !isUnmistakable(token) {
+			return nil, fmt.Errorf(`line %d is not a token or a # comment; %s, like the output of "openssl rand -hex 32"`, numbers[i], rule)
+		}
 	}
 	return tokens, nil
 }
@@ -59,12 +71,30 @@ func unquote(s string) string {
 	return s
 }
 
-// bearerToken matches a b64token of RFC 6750, unless it starts with two punctuation marks, as "--title--" and "//title" do.
-var bearerToken = regexp.MustCompile(`^[._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*$`)
+// UUID is the regular expression of a UUID.
+const UUID = `[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}`
 
-// isToken reports whether s has the syntax of a token. Only Base64, which has letters of both cases, may end with "=".
-// Otherwise a variable without a value, such as "MOSAIK_WEB_TOKEN=", would be a token that anyone can guess.
+var (
+	// bearerToken matches a b64token of RFC 6750.
+	bearerToken = regexp.MustCompile(`^[\w.~+/-]+=*$`)
+	// decorated matches a separator, a comment such as "//old", and a variable without a value, such as "MOSAIK_WEB_TOKEN=".
+	decorated = regexp.MustCompile(`^[._~+/-]{2}|=$`)
+	// opensslBase64 matches every output of "openssl rand -base64 32".
+	opensslBase64 = regexp.MustCompile(`^[A-Za-z0-9+/]{42}[A-Za-z0-9]=$`)
+	// generated matches standard Base64, which includes hexadecimal, a UUID and a JWT.
+	generated = regexp.MustCompile(`^(?:[A-Za-z0-9+/]{32,}=*|` + UUID + `|eyJ[\w-]+\.[\w-]+\.[\w-]+)$`)
+	// urlSafe matches URL-safe Base64, and also long labels.
+	urlSafe = regexp.MustCompile(`^[\w-]{32,}=*$`)
+)
+
+// isToken reports whether s has the syntax of a token. Only Base64 may look decorated.
 func isToken(s string) bool {
-	mixedCase := s != strings.ToLower(s) && s != strings.ToUpper(s)
-	return bearerToken.MatchString(s) && (mixedCase || !strings.HasSuffix(s, "="))
+	return bearerToken.MatchString(s) && (!decorated.MatchString(s) || hasBothCases(s) || opensslBase64.MatchString(s))
 }
+
+// isUnmistakable reports whether a token has a form that labels do not have.
+func isUnmistakable(token string) bool {
+	return generated.MatchString(token) || urlSafe.MatchString(token) && hasBothCases(token) && strings.ContainsFunc(token, unicode.IsDigit)
+}
+
+func hasBothCases(s string) bool { return s != strings.ToLower(s) && s != strings.ToUpper(s) }

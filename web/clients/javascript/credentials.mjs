@@ -8,7 +8,13 @@ const maxTokenFileBytes = 1 << 20;
 const minTokenLength = 16;
 const blanks = String.raw`[\s\x85]*`; // Unicode's white space, and the byte-order marks of joined files
 const commentOrBlank = new RegExp(`^${blanks}(?:#|$)`);
-const tokenLine = new RegExp(String.raw`^${blanks}(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1${blanks}$`);
+const tokenLine = new RegExp(String.raw`^${blanks}(["']?)([\w.~+/-]+=*)\1${blanks}$`);
+const decorated = /^[._~+/-]{2}|=$/; // a separator, "//old", or a variable without a value
+const opensslBase64 = /^[A-Za-z0-9+/]{42}[A-Za-z0-9]=$/;
+// Standard Base64, which includes hexadecimal, a UUID, or a JWT.
+const generatedToken =
+  /^(?:[A-Za-z0-9+/]{32,}=*|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}|eyJ[\w-]+\.[\w-]+\.[\w-]+)$/;
+const urlSafeWithDigit = /^(?=.*\d)[\w-]{32,}=*$/;
 
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */
 export class Token {
@@ -93,21 +99,37 @@ async function readToken(path) {
   if (undecoded >= 0) {
     throw invalid("tokenFile", `${prefix}: line ${undecoded + 1}: the text is not UTF-8; save it as UTF-8`);
   }
-  const bad = lines.findIndex((line) => !tokenIn(line) && !commentOrBlank.test(line));
-  if (bad >= 0) {
-    const rule = `a token has at least ${minTokenLength} letters, digits and -._~+/, like the output of "openssl rand -hex 32"`;
-    throw invalid("tokenFile", `${prefix}: line ${bad + 1} is not a token or a # comment; ${rule}`);
+  const entries = lines.flatMap((line, i) =>
+    commentOrBlank.test(line) ? [] : { number: i + 1, token: tokenIn(line) },
+  );
+  if (entries.length === 0) throw invalid("tokenFile", `${prefix}: it has no token`);
+  const several = entries.length > 1;
+  const bad = entries.find(({ token }) => !token || (several && !isUnmistakable(token)));
+  if (bad) {
+    const rule = several
+      ? "in a file with several entries, a token is a UUID, a JWT, or a random string of at least 32 hexadecimal or Base64 characters"
+      : `a token is a random string of at least ${minTokenLength} letters, digits and -._~+/`;
+    const reason = `line ${bad.number} is not a token or a # comment; ${rule}, like the output of "openssl rand -hex 32"`;
+    throw invalid("tokenFile", `${prefix}: ${reason}`);
   }
-  const token = lines.map(tokenIn).find(Boolean);
-  if (!token) throw invalid("tokenFile", `${prefix}: it has no token`);
-  return token;
+  return entries[0].token;
 }
 
-/** Return the token of a line, or "" if the line is not a token. @param {string} line */
+/** Return the token of a line, or "" if the line is not a token. Only Base64 may look decorated. @param {string} line */
 function tokenIn(line) {
   const token = tokenLine.exec(line)?.[2] ?? "";
-  const isAssignment = token.endsWith("=") && !(/[a-z]/.test(token) && /[A-Z]/.test(token)); // Padded Base64 has both cases.
-  return token.length >= minTokenLength && !isAssignment ? token : "";
+  const mayBeBase64 = hasBothCases(token) || opensslBase64.test(token);
+  return token.length >= minTokenLength && (mayBeBase64 || !decorated.test(token)) ? token : "";
+}
+
+/** Report whether a token has a form that labels do not have. @param {string} token */
+function isUnmistakable(token) {
+  return generatedToken.test(token) || (urlSafeWithDigit.test(token) && hasBothCases(token));
+}
+
+/** @param {string} text */
+function hasBothCases(text) {
+  return /[a-z]/.test(text) && /[A-Z]/.test(text);
 }
 
 /** @param {unknown} text @param {string} origin */

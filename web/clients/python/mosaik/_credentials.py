@@ -21,7 +21,13 @@ _MAX_TOKEN_FILE_BYTES = 1 << 20
 _MIN_TOKEN_LENGTH = 16
 _BLANKS = r"(?:[^\S\x1c-\x1f]|\ufeff)*"  # Unicode's white space, and the byte-order marks of joined files
 _COMMENT_OR_BLANK = re.compile(_BLANKS + "(?:#.*)?")
-_TOKEN_LINE = re.compile(_BLANKS + r"""(["']?)([._~+/-]?[A-Za-z0-9][A-Za-z0-9._~+/-]*=*)\1""" + _BLANKS)
+_TOKEN_LINE = re.compile(_BLANKS + r"""(["']?)([A-Za-z0-9._~+/-]+=*)\1""" + _BLANKS)
+_DECORATED = re.compile(r"^[._~+/-]{2}|=$")  # a separator, "//old", or a variable without a value
+_OPENSSL_BASE64 = re.compile(r"[A-Za-z0-9+/]{42}[A-Za-z0-9]=")
+_GENERATED = re.compile(  # standard Base64, which includes hexadecimal, a UUID, or a JWT
+    r"[A-Za-z0-9+/]{32,}=*|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}|eyJ[\w-]+\.[\w-]+\.[\w-]+"
+)
+_URL_SAFE_WITH_DIGIT = re.compile(r"(?=.*\d)[\w-]{32,}=*")
 
 
 class Token:
@@ -110,25 +116,41 @@ def _read_token(path: str) -> str:
     except UnicodeDecodeError as e:
         number = e.object.count(b"\n", 0, e.start) + 1
         raise ValueError(f"{prefix}: line {number}: the text is not UTF-8; save it as UTF-8") from None
-    tokens = []
-    for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
-        if token := _token_in(line):
-            tokens.append(token)
-        elif not _COMMENT_OR_BLANK.fullmatch(line):
-            raise ValueError(
-                f"{prefix}: line {number} is not a token or a # comment; a token has at least {_MIN_TOKEN_LENGTH} "
-                'letters, digits and -._~+/, like the output of "openssl rand -hex 32"'
-            )
-    if not tokens:
+    lines = enumerate(re.split(r"\r\n?|\n", text), 1)
+    entries = [(number, line) for number, line in lines if not _COMMENT_OR_BLANK.fullmatch(line)]
+    if not entries:
         raise ValueError(f"{prefix}: it has no token")
-    return tokens[0]
+    several = len(entries) > 1
+    rule = (
+        "in a file with several entries, a token is a UUID, a JWT, "
+        "or a random string of at least 32 hexadecimal or Base64 characters"
+        if several
+        else f"a token is a random string of at least {_MIN_TOKEN_LENGTH} letters, digits and -._~+/"
+    )
+    for number, line in entries:
+        token = _token_in(line)
+        if not token or (several and not _is_unmistakable(token)):
+            raise ValueError(
+                f"{prefix}: line {number} is not a token or a # comment; {rule}, "
+                'like the output of "openssl rand -hex 32"'
+            )
+    return _token_in(entries[0][1])
 
 
 def _token_in(line: str) -> str:
-    """Return the token of a line, or "" if the line is not a token."""
+    """Return the token of a line, or "" if the line is not a token. Only Base64 may look decorated."""
     token = match[2] if (match := _TOKEN_LINE.fullmatch(line)) else ""
-    is_assignment = token.endswith("=") and token in (token.lower(), token.upper())  # Padded Base64 has both cases.
-    return token if len(token) >= _MIN_TOKEN_LENGTH and not is_assignment else ""
+    may_be_base64 = _has_both_cases(token) or _OPENSSL_BASE64.fullmatch(token)
+    return token if len(token) >= _MIN_TOKEN_LENGTH and (may_be_base64 or not _DECORATED.search(token)) else ""
+
+
+def _is_unmistakable(token: str) -> bool:
+    """Report whether a token has a form that labels do not have."""
+    return bool(_GENERATED.fullmatch(token) or (_URL_SAFE_WITH_DIGIT.fullmatch(token) and _has_both_cases(token)))
+
+
+def _has_both_cases(text: str) -> bool:
+    return text not in (text.lower(), text.upper())
 
 
 def _checked_token(text: str, origin: str) -> str:
