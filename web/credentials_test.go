@@ -52,6 +52,7 @@ func TestTokenFileRotation(t *testing.T) {
 		}{
 			{"", true, false, true}, {next[:10], true, false, true}, {old[:20], true, false, true}, {"error: permission denied", true, false, true},
 			{"\ufeff" + old + "\r\n\r\n# since March\r\n" + next, true, true, false}, {next, false, true, false},
+			{"\n", false, true, true}, {"# leaked: " + next, false, false, true}, {"", false, false, true}, {next, false, true, false},
 		} {
 			saveCredential(t, path, step.text)
 			got := [4]bool{accepts("/", old), len(ended) == 0, accepts("/", next), slices.Contains(net.Status().NoteCodes, status.CodeTokenFile)}
@@ -80,6 +81,78 @@ func TestTokenFileRewritten(t *testing.T) {
 	})
 }
 
+// A file with only comments ends all requests, and does not open the server to the clients on its host.
+func TestTokenFileWithOnlyComments(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		var log logBuffer
+		path, token := filepath.Join(t.TempDir(), "token"), "+/Zk3mQ1vT8wYb0nHc5LxR7uJd2sAe9fGi4oPq6tVyE="
+		saveCredential(t, path, token)
+		net := vtime.Net(t, 0).Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		handler := Handler(net, TokenFile(path))
+		get := func(target, authorization string) int {
+			r, w := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1"+target, nil), httptest.NewRecorder()
+			r.RemoteAddr = "127.0.0.1:4711"
+			r.Header.Set("Authorization", authorization)
+			handler.ServeHTTP(w, r)
+			return w.Code
+		}
+		stream := make(chan int, 1)
+		go func() { stream <- get("/api/follow?of=status", "Bearer "+token) }()
+		time.Sleep(time.Second)
+		saveCredential(t, path, "# leaked: "+token+"\n")
+		if len(stream) == 0 || <-stream != http.StatusOK {
+			t.Error("the stream of the token has not started or not ended")
+		}
+		for _, authorization := range []string{"Bearer " + token, "Bearer ", ""} {
+			if code := get("/api/about", authorization); code != http.StatusUnauthorized {
+				t.Errorf("%q gets %d", authorization, code)
+			}
+		}
+		if log.count("no static token is valid") != 1 {
+			t.Error("the log does not have one warning")
+		}
+		if err := TokenFile(path)(new(options)); err == nil || !strings.Contains(err.Error(), "only comments") {
+			t.Errorf("at the start: %v", err)
+		}
+	})
+}
+
+// Each id or token in a revocation file is revoked, or the log and the status report it until the file is corrected.
+func TestRevocationFileIgnoresNothing(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		var log logBuffer
+		const jti = "QWERTYUIOPASDFGHJKLZ2CVBNM"
+		net, i := vtime.Net(t, 0).Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))), newIssuer(t)
+		static, token, named := strings.Repeat("a", 64), i.issue(time.Hour, "read:*", jwt.TokenID(jti)), i.issue(time.Hour, "read:*", jwt.TokenID("ann"))
+		api := serve(t, net, i.option, Token(static))
+		for _, step := range []struct {
+			file, token string
+			code        int
+			report      string
+		}{
+			{"Bearer " + token, token, 401, ""},
+			{"id          " + jti + "\nsubject     worker", token, 200, "an id on line 1 is not revoked"},
+			{jti + " laptop of Ann", token, 401, ""},
+			{"1. bob\n2. ann", named, 200, "an id on line 2 is not revoked"},
+			{static, static, 200, "lists a static token"},
+			{"ann # replaced by " + jti, token, 200, ""},
+		} {
+			saveCredential(t, i.revoked, step.file)
+			api.want(step.code, "", "GET", "api/about", "", bearer(step.token)...)
+			time.Sleep(time.Second)
+			s := net.Status()
+			if slices.Contains(s.NoteCodes, status.CodeTokenFile) != (step.report != "") || !strings.Contains(strings.Join(s.Notes, "\n"), step.report) {
+				t.Errorf("%q: the notes are %q, want %q", step.file, s.Notes, step.report)
+			}
+			if step.report != "" && log.count(step.report) != 1 {
+				t.Errorf("%q: the report is logged %d times", step.file, log.count(step.report))
+			}
+		}
+	})
+}
+
 // The server reads the files that clients read. A version with any other line is rejected as a whole.
 func TestTokenFileGrammar(t *testing.T) {
 	t.Parallel()
@@ -94,7 +167,10 @@ func TestTokenFileGrammar(t *testing.T) {
 			saveCredential(t, path, strings.Replace(layout, "TOKEN", token, 1))
 			api.want(200, "", "GET", "api/about", "", bearer(token)...)
 		}
-		for _, line := range []string{"production-tokens:", "MOSAIK_WEB_TOKEN=", "OLD=" + token} {
+		for _, line := range []string{
+			"production-tokens:", "MOSAIK_WEB_TOKEN=", "OLD=" + token,
+			"production-tokens", "MOSAIK_WEB_TOKEN", "api.shop.example.com", "rotated-2027-01-09",
+		} {
 			saveCredential(t, path, token+"\n"+line+"\n")
 			api.want(200, "", "GET", "api/about", "", bearer(token)...)
 			api.want(401, "", "GET", "api/about", "", bearer(line)...)

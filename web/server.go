@@ -170,7 +170,7 @@ func (s *server) Describe(out *status.Node) {
 		reason.AddNote(out, status.CodeTokenFile, warning)
 	}
 	if s.options.validator != nil {
-		for _, warning := range s.options.validator.Warnings() {
+		for _, warning := range s.validatorWarnings() {
 			reason.AddNote(out, status.CodeTokenFile, warning)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 
 // staticToken is a token that grants full access. It is immutable.
 type staticToken struct {
-	hash [sha256.Size]byte
+	text string
+	hash [sha256.Size]byte // for comparisons in constant time
 	// The login cookie derives from the hash and does not reveal the token. Its name depends on the token because browsers
 	// share cookies between all ports of a host.
 	cookieName, cookieValue string
@@ -22,7 +23,7 @@ type staticToken struct {
 func newStaticToken(text string) *staticToken {
 	hash := sha256.Sum256([]byte(text))
 	sum := sha256.Sum256(append([]byte("mosaik web cookie "), hash[:]...))
-	return &staticToken{hash: hash, cookieName: "mosaik-web-" + hex.EncodeToString(sum[:4]), cookieValue: hex.EncodeToString(sum[4:])}
+	return &staticToken{text: text, hash: hash, cookieName: "mosaik-web-" + hex.EncodeToString(sum[:4]), cookieValue: hex.EncodeToString(sum[4:])}
 }
 
 // bind returns a request that is canceled when the token is removed. The caller must call release.
@@ -68,7 +69,7 @@ func (s staticTokens) current() []*staticToken {
 	return s.file.state.Load().tokens
 }
 
-// warning describes why the file is unusable, or returns "".
+// warning describes why the file is unusable or has no token, or returns "".
 func (s staticTokens) warning() string {
 	if s.file == nil {
 		return ""

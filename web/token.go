@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -199,14 +200,33 @@ func (tc *tokenCache) bind(ctx context.Context, t *scopedToken) (_ context.Conte
 // whose effect would override the outcome of an interrupted write.
 var errTokenEnded = errors.New("the token has expired or was revoked during the request")
 
-// run follows the revision of the validator and checks the tokens of the requests in flight, until ctx is done.
+// validatorWarnings returns the current problems of the validator's files.
+func (s *server) validatorWarnings() []string {
+	v := s.options.validator
+	warnings := v.Warnings()
+	if slices.ContainsFunc(s.options.static.current(), func(t *staticToken) bool { return v.InRevokedFile(t.text) }) {
+		warnings = append(warnings, "the revocation file lists a static token, which remains valid; remove it from the token file, or replace it")
+	}
+	return warnings
+}
+
+// run follows the revision of the validator, logs its new warnings and checks the tokens of the requests in flight, until ctx
+// is done.
 func (tc *tokenCache) run(ctx context.Context) {
 	tick := time.NewTicker(tokenCheckInterval)
 	defer tick.Stop()
+	var logged []string
 	for {
 		revision := rand.Uint64() // after a panic, all tokens are validated again
 		tc.guard(func() { revision = tc.server.options.validator.Revision() })
 		tc.revision.Store(revision)
+		warnings := tc.server.validatorWarnings()
+		for _, warning := range warnings {
+			if !slices.Contains(logged, warning) {
+				node.Of(tc.server.net).Logger.Warn("a file for scoped tokens needs attention", "reason", warning)
+			}
+		}
+		logged = warnings
 		for _, t := range tc.inUse() {
 			err := tc.check(ctx, t)
 			if meta := tc.server.meta; err == nil && meta != nil && meta.Settled() { // Waiting would delay the other tokens.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -14,6 +15,7 @@ import (
 
 // revocationSource is a revocation file or a [List].
 type revocationSource struct {
+	isFile  bool
 	has     func(entry string, now time.Time) bool
 	version func(now time.Time) any    // returns a comparable value that changes with the list
 	warning func(now time.Time) string // describes a problem in words that follow the validator's name, or returns ""
@@ -28,6 +30,10 @@ type revocationSource struct {
 // The first word of a line is the entry. It may be in quotes, and ends at white space, a comma, a semicolon or a #, which
 // starts a comment. The file is UTF-8 or has a byte-order mark. It may be empty; its maximum size is 1 MiB. Tokens without
 // an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
+//
+// A whole token is revoked anywhere before a comment. A further id on a line is not revoked, because it may be the
+// replacement of the first. The node's log and status report its line, as they do for a whole token without an id. An id that
+// looks like an ordinary word or number is reported once its token is presented.
 //
 // Changes to the file apply within a second, and revoked peers are disconnected. While the file is rewritten in place,
 // removed ids stay revoked until it has not changed for 0.5 s, or for 3 s if it is empty. If the writer can pause for
@@ -52,17 +58,19 @@ func RevokedFile(path string) Option {
 			s.fail("RevokedFile", err)
 		}
 		s.revoked = append(slices.Clip(s.revoked), revocationSource{
+			isFile: true,
 			has: func(entry string, now time.Time) bool {
 				list, _ := f.Load(now)
-				return list.IDs[input.Text(entry)]
+				return list.Revokes(input.Text(entry))
 			},
 			version: func(now time.Time) any { return f.Revision(now) },
 			warning: func(now time.Time) string {
-				switch list, err := f.Load(now); {
-				case err != nil:
+				list, err := f.Load(now)
+				if err != nil {
 					return fmt.Sprintf("cannot read its revocation file, so new revocations do not apply: %v", err)
-				case list.BadLine != nil:
-					return fmt.Sprintf("cannot use a part of the revocation file %s: %v", path, list.BadLine)
+				}
+				if problems := list.Problems(); problems != nil {
+					return fmt.Sprintf("cannot use a part of the revocation file %s: %s", path, strings.Join(problems, "; "))
 				}
 				return ""
 			},

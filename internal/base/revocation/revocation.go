@@ -25,11 +25,33 @@ const maxBytes = 1 << 20
 
 // List is the content of a file.
 type List struct {
-	// IDs contains the first word of each line. Node ids are also included in the form that [NodeID] returns, and
-	// whole tokens by their id.
+	// IDs contains the first word of each line, and the id of each whole token. Node ids are also included in the form that
+	// [NodeID] returns.
 	IDs map[string]bool
 	// BadLine reports the first line that does not start with an id, or is nil. It omits the text, which may be a secret.
 	BadLine error
+
+	ignored *ignored // nil in the zero value
+}
+
+// Revokes reports whether the list revokes an id. If the file only mentions the id, [List.Problems] reports that line from then
+// on. It is safe for concurrent use.
+func (l List) Revokes(id string) bool {
+	if !l.IDs[id] && l.ignored != nil {
+		l.ignored.notice(id)
+	}
+	return l.IDs[id]
+}
+
+// Problems describes the bad line, and the lines with ids or tokens that are not revoked. It omits their text.
+func (l List) Problems() (problems []string) {
+	if l.BadLine != nil {
+		problems = append(problems, l.BadLine.Error())
+	}
+	if l.ignored != nil {
+		problems = append(problems, l.ignored.problems()...)
+	}
+	return problems
 }
 
 // plainWord matches printable ASCII without quotes that does not start like HTML or a JSON array. Any other word is the sign of
@@ -53,6 +75,11 @@ func Parse(text []byte) (List, error) {
 	}
 	list, hasGoodLine := List{IDs: make(map[string]bool)}, false
 	for number, line := range tokentext.Lines(text) {
+		line = withoutComment(line)
+		ids, _ := cutTokens(line)
+		for _, jti := range ids {
+			list.IDs[jti], hasGoodLine = true, true
+		}
 		switch word := firstWord(line); {
 		case word == "":
 		case list.add(word):
@@ -65,12 +92,17 @@ func Parse(text []byte) (List, error) {
 	if list.BadLine != nil && !hasGoodLine {
 		return List{}, list.BadLine
 	}
+	list.ignored = findIgnored(text, list.IDs)
 	return list, nil
 }
 
-// firstWord returns the first word before any comment, or "". Punctuation alone, such as a list bullet, is not a word.
-func firstWord(line string) string {
+func withoutComment(line string) string {
 	line, _, _ = strings.Cut(input.Text(line), "#")
+	return line
+}
+
+// firstWord returns the first word of a line, or "". Punctuation alone, such as a list bullet, is not a word.
+func firstWord(line string) string {
 	for word := range strings.FieldsSeq(line) {
 		if strings.ContainsFunc(word, alphanumeric) {
 			return word
@@ -81,12 +113,9 @@ func firstWord(line string) string {
 
 // add lists a word that has a letter or a digit, and reports whether it has the form of an id or a token.
 func (l List) add(word string) bool {
-	entry := input.Setting(strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0])
+	entry := input.Setting(strings.FieldsFunc(word, isSeparator)[0])
 	l.IDs[entry] = true
 	l.IDs[input.Setting(word)] = true // in case the id contains a comma
-	if jti := tokenID(entry); jti != "" {
-		l.IDs[jti] = true
-	}
 	node, isNode := NodeID(entry)
 	if isNode {
 		l.IDs[node] = true
@@ -118,18 +147,38 @@ func Merge(previous, next List) List {
 	return next
 }
 
-// tokenID returns the claim jti if word is a JSON Web Token, and otherwise "".
-func tokenID(word string) string {
-	if strings.Count(word, ".") != 2 {
-		return ""
-	}
+// dotted matches the words that may be or contain a JSON Web Token.
+var dotted = regexp.MustCompile(`[\w-]+\.[\w.-]+`)
+
+// cutTokens returns the ids (jti) of the JSON Web Tokens in a line, and the line without the tokens that have an id.
+func cutTokens(line string) (ids []string, rest string) {
+	rest = dotted.ReplaceAllStringFunc(line, func(word string) string {
+		before := len(ids)
+		for _, part := range strings.Split(word, ".")[1:] { // The word may start with the number of a list item.
+			if jti := payloadID(part); jti != "" {
+				ids = append(ids, jti)
+			}
+		}
+		if len(ids) > before {
+			return " "
+		}
+		return word
+	})
+	return ids, rest
+}
+
+// payloadID returns the claim jti if part is the payload of a JSON Web Token, and otherwise "".
+func payloadID(part string) string {
 	var claims struct{ JTI string }
-	payload, err := base64.RawURLEncoding.DecodeString(strings.Split(word, ".")[1])
+	payload, err := base64.RawURLEncoding.DecodeString(part)
 	if err != nil || json.Unmarshal(payload, &claims) != nil {
 		return ""
 	}
 	return input.Text(claims.JTI)
 }
+
+// isSeparator reports whether r ends a word.
+func isSeparator(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
 
 func alphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 

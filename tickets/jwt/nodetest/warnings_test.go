@@ -130,6 +130,8 @@ func TestWarningsAboutFiles(t *testing.T) {
 		writeFile(t, keys, set)
 		writeFile(t, revoked, "one\n[laptops]")
 		expect(anyClient, "line 2 does not start with an id")
+		writeFile(t, revoked, "node "+net.Node(0).ID().Short())
+		expect(anyClient, "an id on line 1 is not revoked")
 		writeFile(t, revoked, "")
 		expect(anyClient)
 	})

@@ -214,12 +214,12 @@ func (f *verifyFlags) validate(cmd *cobra.Command, t tickets.Ticket, token *jwt.
 	if err != nil {
 		return peer, tickets.Expiration{}, err
 	}
-	if w, ok := v.(tickets.Warner); ok {
+	until, err := v.Validate(cmd.Context(), t.Data, tickets.Subject{Peer: peer})
+	if w, ok := v.(tickets.Warner); ok { // The validation may have added a warning about the revocation file.
 		for _, warning := range w.Warnings() {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 		}
 	}
-	until, err := v.Validate(cmd.Context(), t.Data, tickets.Subject{Peer: peer})
 	return peer, until, err
 }
 
