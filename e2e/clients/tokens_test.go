@@ -72,6 +72,7 @@ func TestSharedTokenFile(t *testing.T) {
 	}
 	for _, line := range []string{
 		first[:15], "production-tokens:", "[production-tokens]", "--------------------", "--production-tokens--", "//production-tokens",
+		"//" + strings.Repeat("aB3", 14) + "x=",
 		"=====production=====", "MOSAIK_WEB_TOKEN=", "mosaik_web_token=", "TOKEN=" + second, "Bearer " + second, second + " # worker",
 		second + "," + second, `"` + second + "'", `" ` + second + `"`, second + "é", second + "\x1c", "//" + second, strings.Repeat("/", 44),
 	} {

@@ -89,7 +89,10 @@ var (
 
 // isToken reports whether s has the syntax of a token. Only Base64 may look decorated.
 func isToken(s string) bool {
-	return bearerToken.MatchString(s) && (!decorated.MatchString(s) || hasBothCases(s) || opensslBase64.MatchString(s))
+	// "//" before a token must not make another token. It adds two characters, which Base64 of the usual sizes cannot have.
+	isCommentedOut := strings.HasPrefix(s, "//") && (len(s)%4 == 1 || len(s)%4 == 2)
+	mayBeBase64 := (hasBothCases(s) || opensslBase64.MatchString(s)) && !isCommentedOut
+	return bearerToken.MatchString(s) && (mayBeBase64 || !decorated.MatchString(s))
 }
 
 // isUnmistakable reports whether a token has a form that labels do not have.

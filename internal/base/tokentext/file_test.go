@@ -34,6 +34,7 @@ func TestTokens(t *testing.T) {
 func TestOtherLinesAreErrors(t *testing.T) {
 	for _, line := range []string{
 		sample[:15], "--------------------", "production-tokens:", "=====production=====", "--production-tokens--", "[production-tokens]",
+		"//" + strings.Repeat("aB3", 14) + "x=", "//" + strings.Repeat("aB3", 14) + "x",
 		"//production-tokens", ";production-tokens", "MOSAIK_WEB_TOKEN=", "k8s_worker_token=", "TOKEN=" + sample, "Bearer " + sample,
 		sample + " # worker", sample + "," + sample, `"` + sample, "a passphrase with spaces", "-----BEGIN PUBLIC KEY-----", sample + "\x1a",
 		"<html><body></body></html>", sample + "ä", "//" + sample, strings.Repeat("/", 44), strings.Repeat("+", 43) + "=",

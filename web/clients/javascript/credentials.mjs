@@ -118,7 +118,8 @@ async function readToken(path) {
 /** Return the token of a line, or "" if the line is not a token. Only Base64 may look decorated. @param {string} line */
 function tokenIn(line) {
   const token = tokenLine.exec(line)?.[2] ?? "";
-  const mayBeBase64 = hasBothCases(token) || opensslBase64.test(token);
+  const isCommentedOut = token.startsWith("//") && [1, 2].includes(token.length % 4); // two more characters than Base64 has
+  const mayBeBase64 = (hasBothCases(token) || opensslBase64.test(token)) && !isCommentedOut;
   return token.length >= minTokenLength && (mayBeBase64 || !decorated.test(token)) ? token : "";
 }
 

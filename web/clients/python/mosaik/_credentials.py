@@ -140,7 +140,8 @@ def _read_token(path: str) -> str:
 def _token_in(line: str) -> str:
     """Return the token of a line, or "" if the line is not a token. Only Base64 may look decorated."""
     token = match[2] if (match := _TOKEN_LINE.fullmatch(line)) else ""
-    may_be_base64 = _has_both_cases(token) or _OPENSSL_BASE64.fullmatch(token)
+    is_commented_out = token.startswith("//") and len(token) % 4 in (1, 2)  # two more characters than Base64 has
+    may_be_base64 = (_has_both_cases(token) or _OPENSSL_BASE64.fullmatch(token)) and not is_commented_out
     return token if len(token) >= _MIN_TOKEN_LENGTH and (may_be_base64 or not _DECORATED.search(token)) else ""
 
 
