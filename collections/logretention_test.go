@@ -1,14 +1,13 @@
 package collections_test
 
 import (
+	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -302,33 +301,45 @@ func TestTakeLeaseAddsStopAtDeadLetterToReplacedGroup(t *testing.T) {
 	})
 }
 
-// Concurrent calls and later attempts share one warning.
-func TestRejectedStopAtDeadLetterWarnsOnce(t *testing.T) {
-	t.Parallel()
-	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
-		var log syncBuffer
-		ctx, node := t.Context(), net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		net.DiscoverAll(ctx)
-		openPayments(t, net.Node(0))
-		l := openPayments(t, node, collections.Observer())
-		appendAccounts(t, l, "x")
-		checkNoError(t, takeOffset(t, l.Workers("w", collections.OrderBy("Account")), 1).Fail(ctx, collections.Permanent(errors.New("invalid"))))
-		for round, accounts := range []string{"abcdefgh", "ijklmnop"} {
-			appendAccounts(t, l, accounts)
-			var takes sync.WaitGroup
-			for range accounts {
-				takes.Go(func() {
-					w := l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter())
-					if _, ok, err := w.TakeLease(ctx, time.Hour, time.Minute); !ok {
-						t.Errorf("round %d: TakeLease returned no item: %v", round, err)
-					}
-				})
-			}
-			takes.Wait()
-			if n := strings.Count(log.String(), "failed to enable StopAtDeadLetter"); n != 1 {
-				t.Fatalf("round %d: the node has logged %d warnings, want 1", round, n)
-			}
-			time.Sleep(10 * time.Second)
+// A worker that asks to stop at dead letters gets no item from a group that does not.
+func TestStopAtDeadLetterAppliesOrFails(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		plain := c.voters[0].Workers("w", collections.OrderBy("Account"))
+		stopping := func() *collections.Workers[payment] {
+			return l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter())
 		}
+		failFirst := func() {
+			checkNoError(t, takeOffset(t, plain, 1).Fail(ctx, collections.Permanent(errors.New("invalid"))))
+		}
+		wantRejected := func(w *collections.Workers[payment], text string) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			_, _, err := w.TakeLease(ctx, time.Hour, 0)
+			checkRejected(t, err, collections.ErrNotApplied, text)
+			err = w.RunPool(ctx, collections.Pool{}, func(_ context.Context, j *collections.LogJob[payment]) error {
+				t.Errorf("item %d has overtaken a dead letter", j.Item().Offset)
+				return nil
+			})
+			checkRejected(t, err, collections.ErrNotApplied, text)
+		}
+		appendAccounts(t, l, "a")
+		failFirst()
+		wantRejected(stopping(), "retry or purge") // although no item is ready
+		appendAccounts(t, l, "a")
+		wantRejected(stopping(), "retry or purge")
+
+		must(plain.RetryFailed(ctx))
+		w := stopping()
+		checkNoError(t, takeOffset(t, w, 1).Return(ctx, 0))
+		if _, ok, err := w.TakeLease(ctx, time.Hour, 0); !ok {
+			t.Fatalf("TakeLease returned no item without dead letters: %v", err)
+		}
+
+		must(plain.Delete(ctx)) // w still believes that the group has the option
+		failFirst()
+		time.Sleep(time.Second) // all members apply that
+		wantRejected(w, "was created again")
 	})
 }

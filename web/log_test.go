@@ -244,7 +244,7 @@ func TestLogWorkers(t *testing.T) {
 	})
 }
 
-// A take adds stop_at_dead_letter to an existing group, unless the keys of its dead letters have already continued.
+// A take adds stop_at_dead_letter to an existing group, and fails if the keys of its dead letters have already continued.
 func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 	withCluster(t, []*kind{logKind}, func(c *cluster) {
 		const stop = "?order_by=k&stop_at_dead_letter"
@@ -262,9 +262,9 @@ func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 		c.want(0, 204, "", "POST logs/c/workers/early/take"+stop, "")
 
 		fail("late", "?order_by=k")
-		c.want(0, 200, `"offset":2,`, "POST logs/c/workers/late/take"+stop, "")
+		c.want(0, 400, "retry or purge", "POST logs/c/workers/late/take"+stop, "")
+		c.want(0, 400, "retry or purge", "POST logs/c/workers/late/jobs/batch"+stop, `{"worker":"w","take":[1]}`)
 		c.want(1, 200, "", "POST logs/c/workers/late/seek?to=oldest", "") // It forgets the dead letter.
-		time.Sleep(10 * time.Second)
 		fail("late", stop)
 		c.want(0, 204, "", "POST logs/c/workers/late/take"+stop, "")
 

@@ -107,7 +107,7 @@ var (
 	seekParam     = param{"to", stringParam, "The new position: " + positionSyntax + "."}
 	commitParam   = param{"offset", uint64Param, "Offset of the last processed item."}
 	orderByParam  = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
-	stopParam     = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group."}
+	stopParam     = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group. The request fails if the group lacks the option and has dead letters."}
 	existingParam = param{"existing", boolParam, "Respond with 404 instead of creating the consumer. Send it after the first response, so that a deleted consumer does not repeat the log."}
 	startParam    = param{"start", stringParam, "Position at which a new group starts. The default is oldest."}
 )

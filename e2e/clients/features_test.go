@@ -31,7 +31,7 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool retention trimmed deleted log listings"},
+		{python, "features", "collections pool retention trimmed deleted stopping log listings"},
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
@@ -40,7 +40,7 @@ func TestFeatures(t *testing.T) {
 		{node, "ephemeral", "run"},
 		{python, "steps", "jobs stage aio changed"},
 		{node, "steps", "jobs stage changed"},
-		{node, "features", "collections pool retention trimmed deleted log listings"},
+		{node, "features", "collections pool retention trimmed deleted stopping log listings"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {

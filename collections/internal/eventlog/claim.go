@@ -147,7 +147,7 @@ func (w *workers) open(ctx context.Context) error {
 // forget records that the group was deleted. While calls are waiting or a pool is running, it leaves that to the claim loop.
 func (w *workers) forget() {
 	w.log.mu.Lock()
-	delete(w.log.stopsKeysWrites, w.name)
+	delete(w.log.stopsKeysStored, w.name)
 	w.log.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -161,7 +161,11 @@ func (w *workers) claimCommand(worker string, ahead replica.Lookahead, leases []
 	defer w.mu.Unlock()
 	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, Fresh: w.fresh}
 	w.fresh = false
-	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, worker, &req))
+	claim := replica.ClaimItemsOp(w.name, worker, &req)
+	if w.options.StopsKeys {
+		claim = replica.RequiringStoppedKeys(claim)
+	}
+	return replica.NewCommand(0, claim)
 }
 
 // claimsOf decodes the result of a claim, and logs a loss.

@@ -3,7 +3,6 @@ package eventlog
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -38,14 +37,17 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 		if mayCreate {
 			ctx = clientopt.WithExistingConsumer(ctx)
 		}
+		// An idle worker also learns of a rejection, but does not repeat the write.
+		if x.Ready || w.stopsKeysStoredAt().IsZero() {
+			if err := w.addStopsKeys(ctx); err != nil {
+				return "", nil, err
+			}
+		}
 		if !x.Ready && !time.Now().Before(deadline) {
 			return "", nil, nil
 		}
 		if !x.Ready {
 			continue
-		}
-		if err := w.addStopsKeys(ctx); err != nil {
-			return "", nil, err
 		}
 		cmd := w.claimCommand(clientopt.Worker(ctx, w.log.nodeName), x.Ahead, []time.Duration{lease})
 		cmd.Identity = identity
@@ -82,52 +84,34 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 	return l.awaitJobs(ctx, w, x)
 }
 
-// stopsKeysInterval is the time after which addStopsKeys stores the option again. The group may have been replaced or purged meanwhile.
+// stopsKeysInterval is the time after which addStopsKeys stores the option again, because the group may have been replaced. Until then,
+// the members reject the claims on a replacement that lacks the option; see replica.RequiringStoppedKeys.
 const stopsKeysInterval = 10 * time.Second
 
-// stopsKeysWrite is the outcome of a write of addStopsKeys.
-type stopsKeysWrite struct {
-	at        time.Time
-	rejection string // the text of the error, or empty if the write has succeeded
-}
-
 // addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
-// has it. A rejection is only logged, so that the workers of an existing group keep running.
+// has it. It fails if the group cannot get the option.
 func (w *workers) addStopsKeys(ctx context.Context) error {
+	if !w.options.StopsKeys || time.Since(w.stopsKeysStoredAt()) < stopsKeysInterval {
+		return nil
+	}
+	if _, err := w.create(ctx, w.options.Start); err != nil {
+		return err
+	}
 	l := w.log
-	if !w.options.StopsKeys {
-		return nil
-	}
 	l.mu.Lock()
-	last := l.stopsKeysWrites[w.name]
-	l.mu.Unlock()
-	if time.Since(last.at) < stopsKeysInterval {
-		return nil
+	defer l.mu.Unlock()
+	if l.stopsKeysStored == nil || len(l.stopsKeysStored) >= replica.MaxConsumers {
+		l.stopsKeysStored = make(map[string]time.Time)
 	}
-	_, err := w.create(ctx, w.options.Start)
-	if err != nil && (fault.IsTransient(err) || ctx.Err() != nil || errors.Is(err, clientopt.ErrConsumerDeleted)) {
-		return fault.AsNotApplied(err)
-	}
-	if l.recordStopsKeys(w.name, err) {
-		l.logger.Warn("failed to enable StopAtDeadLetter for a worker group", "workers", w.name, "err", err)
-	}
+	l.stopsKeysStored[w.name] = time.Now()
 	return nil
 }
 
-// recordStopsKeys records the outcome of a write of addStopsKeys, and reports whether it is a rejection for a new reason.
-func (l *Log) recordStopsKeys(name string, err error) bool {
-	write := stopsKeysWrite{at: time.Now()}
-	if err != nil {
-		write.rejection = err.Error()
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	previous := l.stopsKeysWrites[name]
-	if l.stopsKeysWrites == nil || len(l.stopsKeysWrites) >= replica.MaxConsumers {
-		l.stopsKeysWrites = make(map[string]stopsKeysWrite)
-	}
-	l.stopsKeysWrites[name] = write
-	return err != nil && write.rejection != previous.rejection
+// stopsKeysStoredAt returns when addStopsKeys has last stored the option, or the zero time.
+func (w *workers) stopsKeysStoredAt() time.Time {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	return w.log.stopsKeysStored[w.name]
 }
 
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.

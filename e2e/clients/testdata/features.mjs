@@ -167,6 +167,22 @@ const scenarios = {
     }
   },
 
+  // A pool fails if its group cannot stop at dead letters.
+  async stopping() {
+    await net.createCollection("log", "js-stopping");
+    const [events, failed, overtaken] = [net.log("js-stopping"), new AbortController(), new AbortController()];
+    await events.append({ account: "a" });
+    const reject = () => {
+      failed.abort();
+      throw new PermanentError("malformed");
+    };
+    await events.workers("ledger", { orderBy: "account" }).runPool(reject, { signal: failed.signal });
+    await events.append({ account: "a" });
+    const workers = events.workers("ledger", { orderBy: "account", stopAtDeadLetter: true });
+    const pool = workers.runPool(() => overtaken.abort(), { signal: overtaken.signal });
+    await assert.rejects(pool, { code: "invalid_argument", effect: "none", message: /retry or purge/ });
+  },
+
   async log() {
     equal((await net.createCollection("log", "js-log", { keepFor: 3_600_000 })).keepFor, 3_600_000);
     const events = net.log("js-log");

@@ -155,6 +155,20 @@ def trimmed() -> None:
     equal(seen, [3, 4, 5, *range(30, 41)])
 
 
+def stopping() -> None:
+    """A pool fails if its group cannot stop at dead letters."""
+    net.create_collection("log", "py-stopping")
+    events = net.log("py-stopping")
+    events.append_batch([{"account": "a"}] * 2)
+    job = events.workers("ledger", order_by="account").take()
+    assert job
+    job.fail("malformed", permanent=True)
+    workers = events.workers("ledger", order_by="account", stop_at_dead_letter=True)
+    stop = threading.Event()
+    error = fails("invalid_argument", "none", "", lambda: workers.run_pool(lambda _: stop.set(), stop=stop))
+    assert "retry or purge" in str(error)
+
+
 def deleted() -> None:
     net.create_collection("log", "py-deleted")
     events = net.log("py-deleted")
