@@ -3,6 +3,7 @@ package collections_test
 import (
 	"context"
 	"iter"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -169,6 +170,47 @@ func TestStatusNamesCollections(t *testing.T) {
 		}
 		if len(want) > 0 {
 			t.Errorf("missing from the status: %v", want)
+		}
+	})
+}
+
+// The status and the metrics tell a queue that needs workers from a plain priority queue, although neither has had a worker.
+func TestQueueHoldsJobs(t *testing.T) {
+	t.Parallel()
+	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
+		type queue = *collections.PriorityQueue[int, string, int]
+		ctx, reg := t.Context(), prometheus.NewRegistry()
+		node := net.Add(mosaik.WithMetrics(reg))
+		push := func(q queue) { must(q.Push(ctx, 0, "pushed", 1)) }
+		enqueue := func(q queue) { must(q.Enqueue(ctx, collections.JobSpec[int, string, int]{Key: "enqueued"})) }
+		pop := func(q queue) { must(q.PopMax(ctx)) }
+		setPolicy := func(q queue) { must(q.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 5})) }
+		schedule := func(q queue) {
+			s := collections.ScheduleSpec{Name: "daily", Every: 24 * time.Hour}
+			checkNoError(t, q.SetSchedule(ctx, s, collections.JobSpec[int, string, int]{}))
+		}
+		for name, c := range map[string]struct {
+			calls []func(queue)
+			want  bool
+		}{
+			"pushed":    {[]func(queue){push}, false},
+			"popped":    {[]func(queue){enqueue, pop, enqueue}, false},
+			"imported":  {[]func(queue){enqueue, push}, false},
+			"enqueued":  {[]func(queue){push, enqueue}, true},
+			"policy":    {[]func(queue){setPolicy, push}, true},
+			"scheduled": {[]func(queue){schedule}, true},
+		} {
+			q := must(collections.NewPriorityQueue[int, string, int](node, name, collections.ExpectMembers(1), collections.Bounded(10)))
+			for _, call := range c.calls {
+				call(q)
+			}
+			metric, exists := gatherMetrics(t, reg)["queue_holds_jobs queue "+name]
+			reported := slices.ContainsFunc(node.Status().Groups, func(g status.Group) bool {
+				return g.Collection.Name == name && g.Collection.Jobs.HoldsJobs
+			})
+			if !exists || (metric == 1) != c.want || reported != c.want {
+				t.Errorf("%s: the metric is %v, %v, and the status %v; want %v", name, metric, exists, reported, c.want)
+			}
 		}
 	})
 }

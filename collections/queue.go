@@ -244,6 +244,9 @@ func (q *PriorityQueue[P, K, V]) Clear(ctx context.Context) (Outcome[int], error
 // due time. A taken job is delayed until its lease expires. Attempt counts are not imported: a failed job has one
 // attempt, and other jobs have none.
 //
+// An imported job is new work, and would repeat its steps; see [Step]. Import therefore writes nothing and fails with [ErrNotApplied] if
+// the export has a job that may have made steps.
+//
 // Import evicts nothing. If a [Bounded] queue has no room for a batch, Import fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return counted(q.core.ImportLines(ctx, r))

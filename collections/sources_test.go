@@ -12,7 +12,10 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func sourceNames(t *testing.T, h interface {
@@ -90,5 +93,51 @@ func TestSourcesCanBeListedAndDeleted(t *testing.T) {
 		if must(write("file-1")).Duplicate || !must(write("file-2")).Duplicate {
 			t.Error("only the deleted source must accept its number again")
 		}
+	})
+}
+
+func TestOptionsAreNoSources(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		l := openPayments(t, net.Node(0), collections.ExpectMembers(1), collections.KeepBytes(1<<20), collections.KeepFor(time.Hour))
+		must(l.Append(collections.WithSequence(t.Context(), "file", 1), payment{}))
+		if n := l.Status().Sources; n != 1 {
+			t.Errorf("the status has %d sources, want 1", n)
+		}
+	})
+}
+
+// A log with options has room for all sources, but only once no member runs v0.15, which would reject the last ones.
+func TestLogWithOptionsReachesSourceLimit(t *testing.T) {
+	tier.Need(t, tier.CI, "it creates 65,536 sources")
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		const limit, options = 65_536, 2
+		opts := []collections.Option{collections.ExpectMembers(1), collections.KeepBytes(1 << 20), collections.KeepFor(time.Hour)}
+		l := openPayments(t, net.Node(0), opts...)
+		write := func(i int) error {
+			_, err := l.Append(collections.WithSequence(t.Context(), fmt.Sprint("file-", i), 1), payment{})
+			return err
+		}
+		checkNoError(t, write(0))
+		previous := net.Add(func(c *node.Config) error {
+			newHost := c.NewHost
+			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
+				cfg.Versions = transport.Versions{Min: 18, Max: 19}
+				return newHost(cfg)
+			}
+			return nil
+		})
+		net.DiscoverAll(t.Context())
+		old := openPayments(t, previous, append(opts, collections.Observer())...)
+		concurrently(limit-options, func(i int) { must(0, write(i)) })
+		checkRejected(t, write(limit), collections.ErrNotApplied, "limit of 65536 sources")
+
+		checkNoError(t, old.Close())
+		time.Sleep(time.Minute) // the member leaves
+		for i := limit - options; i < limit; i++ {
+			checkNoError(t, write(i))
+		}
+		checkRejected(t, write(limit), collections.ErrNotApplied, "limit of 65536 sources")
 	})
 }

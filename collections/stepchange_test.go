@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -153,7 +152,7 @@ func TestStepWarnings(t *testing.T) {
 		reg := prometheus.NewRegistry()
 		node := w.net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), mosaik.WithMetrics(reg))
 		w.net.DiscoverAll(w.Context())
-		replica := must(collections.NewPriorityQueue[int, string, int](node, "orders", collections.ExpectMembers(1)))
+		must(collections.NewPriorityQueue[int, string, int](node, "orders", collections.ExpectMembers(1)))
 		w.queue, w.sums = must(jobs.Connect[int](node, "orders")), must(collections.NewMapClient[string, int](node, "sums"))
 		want := func(text string, n int) {
 			w.Helper()
@@ -164,7 +163,6 @@ func TestStepWarnings(t *testing.T) {
 		enqueue := func() { must(w.queue.Enqueue(w.Context(), 0, jobs.Key("seven"))) }
 		enqueue()
 		w.runJobs(func(context.Context, *jobs.Job[int]) error { return jobs.Permanent(errStepCrash) })
-		checkNoError(w.T, replica.Export(w.Context(), io.Discard))
 		enqueue()
 		want("steps", 0)
 
@@ -175,10 +173,6 @@ func TestStepWarnings(t *testing.T) {
 		if got := gatherMetrics(w.T, reg)["steps_changed_total queue:orders"]; got != 1 {
 			w.Errorf("the metric is %v", got)
 		}
-		checkNoError(w.T, replica.Export(w.Context(), io.Discard))
-		want("an imported dead letter will repeat the steps", 1)
-		checkNoError(w.T, w.queue.Client().Export(w.Context(), io.Discard))
-		want("an imported dead letter will repeat the steps", 3) // by the member and by the client
 		enqueue()
 		enqueue()
 		want("an attempted job was removed or replaced", 1)

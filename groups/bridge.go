@@ -51,6 +51,10 @@ func (hooks) Delay(group any) grouphealth.Delay { return handleOf(group).delay()
 
 func (hooks) IsFull(group any) bool { return handleOf(group).host.Full() }
 
+func (hooks) MembersSupport(group any, version uint8) bool {
+	return handleOf(group).host.MembersSupport(version)
+}
+
 func (hooks) Denials(group any) map[PeerID]string { return handleOf(group).denials() }
 
 func (hooks) QuorumSilence(group any) (time.Duration, bool) {

@@ -197,6 +197,9 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 		if g.Collection.Kind == "" {
 			g.Collection = v.Collection
 		}
+		if v.Collection.Jobs.HoldsJobs { // A member that has started from a snapshot may not know it.
+			g.Collection.Jobs.HoldsJobs = true
+		}
 		if v.Replaced && !g.Replaced { // A replacement is final, so one member's report is enough.
 			g.Online, g.Replaced, g.Reason, g.Code = false, true, v.Reason, CodeReplaced
 		}

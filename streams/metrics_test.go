@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -134,6 +135,48 @@ func TestSeriesAreRemovedWithStream(t *testing.T) {
 		d.Close()
 		if n, _ := series(); n != 0 {
 			t.Errorf("%d series are left", n)
+		}
+	})
+}
+
+// The metric rises only while a consumer blocks the producer without reading.
+func TestStalledConsumerMetric(t *testing.T) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+		reg := prometheus.NewRegistry()
+		p := produce[int](t, net.Add(mosaik.WithMetrics(reg)))
+		net.DiscoverAll(t.Context())
+		c := consume[int](t, net.Node(0))
+		stalled := func() float64 {
+			all, err := reg.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, f := range all {
+				if f.GetName() == "mosaik_streams_producer_stalled_seconds" {
+					return f.GetMetric()[0].GetGauge().GetValue()
+				}
+			}
+			return -1
+		}
+		send(t, p, 0)
+		time.Sleep(2 * time.Minute)
+		if got := stalled(); got != 0 {
+			t.Errorf("the metric is %v while the queue has room", got)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		sent := 1
+		for p.Send(ctx, sent) == nil {
+			sent++
+		}
+		if got := stalled(); got < 110 || got > 120 {
+			t.Errorf("the metric is %v after two minutes", got)
+		}
+		for i := range sent {
+			expect(t, c, i)
+		}
+		if got := stalled(); got != 0 {
+			t.Errorf("the metric is %v after the consumer has resumed", got)
 		}
 	})
 }

@@ -289,6 +289,10 @@ tests:
       - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue plain", collection_id="3"}', values: '0x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue plain", collection_id="3", state="ready"}', values: '5x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue plain", collection_id="3", state="taken"}', values: '0x60'}
+      - {series: 'mosaik_collections_queue_holds_jobs{network="shop", collection="queue plain", collection_id="3"}', values: '0x60'}
+      - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue forgotten", collection_id="5"}', values: '0+60x60'}
+      - {series: 'mosaik_collections_queue_holds_jobs{network="shop", collection="queue forgotten", collection_id="5"}', values: '1x5 0x54'}
+      - {series: 'mosaik_collections_jobs{network="shop", collection="queue forgotten", collection_id="5", state="ready"}', values: '1x60'}
       - {series: 'mosaik_collections_oldest_ready_job_seconds{network="shop", collection="queue batch", collection_id="4"}', values: '0+60x60'}
       - {series: 'mosaik_collections_jobs_completed_total{network="shop", collection="queue batch", collection_id="4"}', values: '1x60'}
       - {series: 'mosaik_collections_jobs{network="shop", collection="queue batch", collection_id="4", state="ready"}', values: '9000-100x60'}
@@ -300,7 +304,21 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue stopped", collection_id="1"}', value: 1}
           - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue abandoned", collection_id="2"}', value: 1}
+          - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue forgotten", collection_id="5"}', value: 1}
       - {expr: 'count_over_time(ALERTS{collection_id=~"3|4"}[2h])', eval_time: 1h, exp_samples: []}
+
+  - name: a consumer stops reading for ten minutes, another pauses for two, and a third is slow
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_streams_producer_stalled_seconds{instance="host1", network="shop", stream="deadlocked"}', values: '0+60x10 0x10'}
+      - {series: 'mosaik_streams_producer_stalled_seconds{instance="host1", network="shop", stream="paused"}', values: '0 60 120 0x18'}
+      - {series: 'mosaik_streams_producer_stalled_seconds{instance="host1", network="shop", stream="slow"}', values: '20x21'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m, exp_samples: []}
+      - expr: 'count by (alertname, stream) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="MosaikStreamStalled", stream="deadlocked"}', value: 1}]
+      - {expr: 'ALERTS', eval_time: 12m, exp_samples: []}
 
   - name: a cursor falls behind and catches up, and a worker group loses items once
     interval: 1m

@@ -487,21 +487,23 @@ groups:
             `mosaik queue purge-failed '{{ $labels.network }}' -- '{{ $queue }}'`.
             Manual: guide/jobs.md, Dead letters
 
-      # A plain priority queue may keep its entries indefinitely, so the queue must have had a worker.
+      # A plain priority queue may keep its entries indefinitely, so the queue must hold jobs or have had a worker.
+      # A member that restarts from a snapshot may forget that it holds jobs, so the rule looks back.
       # A large backlog is no fault while it shrinks.
       - alert: MosaikQueueNotDraining
         expr: |
           max by (network, collection, collection_id) (mosaik_collections_oldest_ready_job_seconds) > 600
           and on (network, collection_id)
             (mosaik_collections_jobs_completed_total > 0 or mosaik_collections_job_attempts_failed_total > 0
-              or max_over_time(mosaik_collections_jobs{state=~"taken|failed"}[1d]) > 0)
+              or max_over_time(mosaik_collections_jobs{state=~"taken|failed"}[1d]) > 0
+              or max_over_time(mosaik_collections_queue_holds_jobs[1d]) > 0)
           unless
             max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"})
             < max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"} offset 10m)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.collection }}: jobs wait over 10m in a queue that has had a worker, and the backlog does not shrink"
+          summary: "{{ $labels.collection }}: jobs wait over 10m in a queue, and the backlog does not shrink"
           description: >-
             {{ $queue := $labels.collection | reReplaceAll "^queue " "" | reReplaceAll "'" "'\\''" -}}
             Start workers, or raise their concurrency. `mosaik queue jobs '{{ $labels.network }}' -- '{{ $queue }}'` shows whether jobs
@@ -562,6 +564,18 @@ groups:
             The logs of the workers of {{ $labels.consumer }} show why the items fail. Retry the items before retention
             removes them, or purge them.
             Manual: guide/log.md, Workers
+
+      # A slow consumer that makes progress is ordinary backpressure, and resets the metric.
+      - alert: MosaikStreamStalled
+        expr: mosaik_streams_producer_stalled_seconds > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.stream }} on {{ $labels.instance }}: a consumer that does not read holds up the stream"
+          description: >-
+            The producer is blocked, so the other consumers receive nothing either. `mosaik streams '{{ $labels.network }}'`
+            names the consumer. Restart it, or set `StallTimeout` on the producer.
+            Manual: guide/streams.md, When a consumer lags
 
       - alert: MosaikStreamDrops
         expr: |

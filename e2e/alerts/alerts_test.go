@@ -379,24 +379,29 @@ func callAndStreamFaults(w *testEnv) []fault {
 	}
 	w.repeat(50*time.Millisecond, func(ctx context.Context) { caller.Call(ctx, 1) })
 
-	p, err := streams.Produce[tick](s.Node(0), streams.Named("ticks"), streams.OnLag(streams.DropOldest), streams.BufferBytes(64<<10))
-	if err != nil {
-		w.Fatal(err)
-	}
-	c, err := streams.Consume[tick](s.Node(1), streams.Named("ticks"))
-	if err != nil {
-		w.Fatal(err)
-	}
-	text := strings.Repeat("x", 4<<10)
-	w.repeat(5*time.Millisecond, func(ctx context.Context) { p.Send(ctx, tick{1, text}) })
-	consuming, stop := context.WithCancel(w.ctx)
-	w.load.Go(func() {
-		for range c.All(consuming) {
+	// stream returns a function that makes the consumer stop reading.
+	stream := func(name string, policy streams.Policy) func() {
+		p, err := streams.Produce[tick](s.Node(0), streams.Named(name), streams.OnLag(policy), streams.BufferBytes(64<<10))
+		if err != nil {
+			w.Fatal(err)
 		}
-	})
+		c, err := streams.Consume[tick](s.Node(1), streams.Named(name))
+		if err != nil {
+			w.Fatal(err)
+		}
+		text := strings.Repeat("x", 4<<10)
+		w.repeat(5*time.Millisecond, func(ctx context.Context) { p.Send(ctx, tick{1, text}) })
+		consuming, stop := context.WithCancel(w.ctx)
+		w.load.Go(func() {
+			for range c.All(consuming) {
+			}
+		})
+		return stop
+	}
 	return []fault{
 		{[]string{"MosaikFunctionUnanswered gone"}, func() { h.Close() }},
-		{[]string{"MosaikStreamDrops ticks"}, stop},
+		{[]string{"MosaikStreamDrops ticks"}, stream("ticks", streams.DropOldest)},
+		{[]string{"MosaikStreamStalled trades"}, stream("trades", streams.Block)},
 	}
 }
 
@@ -421,7 +426,8 @@ func jobFaults(w *testEnv) []fault {
 	return []fault{{[]string{"MosaikJobsSetAside queue mails"}, func() { fail.Store(true) }}}
 }
 
-// backlogFaults stops the worker pool of a queue. A plain priority queue beside it keeps an entry without an alert.
+// backlogFaults stops the worker pool of a queue, and enqueues a job in a queue without workers. A plain priority queue beside
+// them keeps an entry without an alert.
 func backlogFaults(w *testEnv) []fault {
 	s := w.service("backlogs", 1)
 	open := func(name string) *collections.PriorityQueue[int, int, string] {
@@ -441,7 +447,16 @@ func backlogFaults(w *testEnv) []fault {
 	})
 	next := 0
 	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a report") })
-	return []fault{{[]string{"MosaikQueueNotDraining queue reports"}, stop}}
+	forgotten := open("invoices")
+	enqueue := func() {
+		if _, err := forgotten.Enqueue(w.ctx, collections.JobSpec[int, int, string]{Key: 1, Value: "an invoice"}); err != nil {
+			w.Error(err)
+		}
+	}
+	return []fault{
+		{[]string{"MosaikQueueNotDraining queue reports"}, stop},
+		{[]string{"MosaikQueueNotDraining queue invoices"}, enqueue},
+	}
 }
 
 // scheduleFaults stores a unique schedule whose first job hangs.

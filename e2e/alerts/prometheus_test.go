@@ -28,7 +28,7 @@ import (
 type target struct{ instance, address string }
 
 // server is a running Prometheus with the rules. The "for" duration of every alert is shortened to one second, and the
-// wait that MosaikQueueNotDraining allows to ten seconds.
+// waits that MosaikQueueNotDraining and MosaikStreamStalled allow to ten seconds.
 type server struct {
 	t   *testing.T
 	url string
@@ -46,6 +46,7 @@ func startPrometheus(t *testing.T, targets []target) *server {
 	}
 	rules := durations.ReplaceAllString(read(t, rulesFile), "$1 1s")
 	rules = strings.Replace(rules, "oldest_ready_job_seconds) > 600", "oldest_ready_job_seconds) > 10", 1)
+	rules = strings.Replace(rules, "producer_stalled_seconds > 60", "producer_stalled_seconds > 10", 1)
 	for name, text := range map[string]string{
 		"prometheus.yml": config, "rules.yml": rules,
 	} {

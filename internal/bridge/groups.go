@@ -33,6 +33,9 @@ var Groups interface {
 	// IsFull reports whether the member lacks the disk space or the memory for commands that add data.
 	IsFull(group any) bool
 
+	// MembersSupport reports whether all other members are connected, and they and all peers that may join support a protocol version.
+	MembersSupport(group any, version uint8) bool
+
 	// Denials returns the peers that reject this node's ticket, with their reasons.
 	Denials(group any) map[id.PeerID]string
 

@@ -171,9 +171,5 @@ func (cl *Client) Export(ctx context.Context, w io.Writer) (writeErr error) {
 		_, writeErr = w.Write(x.Data)
 		return writeErr == nil
 	})
-	if err == nil && writeErr == nil && cl.Kind.Prioritized {
-		s, _ := cl.Status(ctx) // only for the warning
-		cl.Local.WarnAboutExport(&s)
-	}
 	return errors.Join(err, writeErr)
 }

@@ -54,6 +54,8 @@ type exportElement struct {
 	State string `json:"state,omitempty"`
 	// Until is when a delayed job is due or a lease expires, on the group's clock.
 	Until *time.Time `json:"until,omitempty"`
+	// Steps is set for a job that may have made steps. An imported job is new work, so it would repeat them.
+	Steps bool `json:"steps,omitempty"`
 }
 
 // parse replaces e with the element in a line, whose memory it may share.
@@ -96,9 +98,9 @@ func (e *exportElement) parsePlain(line []byte) bool {
 	return true
 }
 
-// WriteExport writes the rows of a snapshot. jobOf returns the job of a key of a queue.
-func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Schema, rows iter.Seq[replica.Change], jobOf func(string) replica.Job) error {
-	out := bufio.NewWriter(w)
+// WriteExport writes rows, which belong to the snapshot f.
+func (c *Collection) WriteExport(ctx context.Context, w io.Writer, f *replica.Frozen, rows iter.Seq[replica.Change]) error {
+	s, out := f.Schema(), bufio.NewWriter(w)
 	enc := json.NewEncoder(out)
 	enc.SetEscapeHTML(false)
 	h := exportHeader{Collection: c.Kind.Name, Name: c.Name, Keys: s.Key}
@@ -117,7 +119,8 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Sc
 		e, err := conv.element(c.Kind, &x)
 		if err == nil {
 			if c.Kind.Prioritized {
-				e.setJob(jobOf(x.Key).AsOf(now))
+				e.setJob(f.Queue().Job(x.Key).AsOf(now))
+				e.Steps = f.Queue().MayHaveSteps(x.Key)
 			}
 			err = enc.Encode(e)
 		}
@@ -149,6 +152,9 @@ func (e *exportElement) setJob(j replica.Job) {
 func (e *exportElement) restoreJob(op *replica.Op, now time.Time) error {
 	timed := e.State == "delayed" || e.State == "taken"
 	switch {
+	case e.Steps:
+		return fmt.Errorf("the job %.100s may have made steps, which it would repeat after an import; "+
+			"finish or remove it in the old queue and export again, or delete its member \"steps\" to repeat them", e.Key)
 	case e.State == "" && e.Until == nil:
 	case op.Act != replica.Push:
 		return errors.New(`"state" and "until" are allowed only in a queue`)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
@@ -48,14 +47,6 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 	}
 	monitorOf(c).changedSteps.inc(c, call.attempt.consumer())
 	return sentinel.Invalid(&changedStepError{call.name, c.Name, change})
-}
-
-// WarnAboutExport logs a warning if an export of a queue with a status loses the steps of dead letters.
-func (i *Local) WarnAboutExport(s *exchange.Status) {
-	if s.Steps && s.Jobs.Failed > 0 {
-		i.NewLogger().Warn("an export does not identify jobs for their steps, so an imported dead letter will repeat the steps that it has made; "+
-			"retry it in this queue, or use a backup", "dead_letters", s.Jobs.Failed)
-	}
 }
 
 // stepCounter counts the changed steps of a node by source. It omits the names of steps, which may contain the ids of users, because

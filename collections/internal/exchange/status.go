@@ -30,8 +30,6 @@ type Status struct {
 	Deduplicates bool
 	Sources      int
 
-	// Steps is set for a queue whose handlers have used steps.
-	Steps bool
 	// Reproposes is set if the group merges histories by itself, and may then propose commands again.
 	Reproposes bool `json:",omitzero"`
 }
@@ -57,6 +55,9 @@ type JobStats struct {
 	ResultsDropped                uint64
 	LastError                     string
 	LastErrorAt                   time.Time
+
+	// HoldsJobs is the result of replica.Queue.HoldsJobs, for the metrics and the status of the node.
+	HoldsJobs bool `json:"-"`
 }
 
 // LogInfo mirrors the type of package collections, which documents the fields.

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
@@ -24,7 +26,7 @@ func (*stateMachine) Formats() groupformat.Formats { return formats{} }
 // Format implements groupformat.Machine.
 func (m *stateMachine) Format() uint8 { return uint8(m.data.Format()) }
 
-func (formats) Latest() uint8 { return uint8(replica.Format9) }
+func (formats) Latest() uint8 { return uint8(replica.Format10) }
 
 func (formats) OfCommand(command []byte, floor uint8) uint8 {
 	return uint8(replica.CommandFormat(command, replica.Format(floor)))
@@ -42,7 +44,7 @@ func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Comman
 // No other proposal may carry that format, because a merge can drop it.
 func (c *member) convertFor(ctx context.Context, p *proposal) error {
 	if c.instance.hasFormat(replica.LatestFormat) {
-		return nil
+		return c.exemptInternalSources(ctx, p)
 	}
 	only := &p.command
 	if len(p.batch) == 1 {
@@ -55,6 +57,25 @@ func (c *member) convertFor(ctx context.Context, p *proposal) error {
 	}
 	needed := p.command.NeedsConversion() || slices.ContainsFunc(p.batch, func(cmd replica.Command) bool { return cmd.NeedsConversion() })
 	return c.convert(ctx, needed)
+}
+
+// format10Version is the first protocol version whose nodes know replica.Format10.
+const format10Version = 20
+
+// exemptInternalSources raises a collection to replica.Format10 before a write, if it is near the limit of sources. That is long before the
+// format matters, so concurrent writes need not wait. The format rules out a rollback, so other collections do not get it.
+//
+// A member of v0.15 would skip the command, and then reject sources that the others accept. The collection therefore keeps its format while
+// a member may run that release.
+func (c *member) exemptInternalSources(ctx context.Context, p *proposal) error {
+	i := c.instance
+	mayAddSource := p.kind != control && p.kind != receivedPush
+	needsFormat := mayAddSource && isNearSourceLimit(int(i.sources.Get())) && !i.hasFormat(replica.Format10)
+	if !needsFormat || !bridge.Groups.MembersSupport(c.group, format10Version) {
+		return nil
+	}
+	_, err := c.group.Execute(ctx, replica.Command{Format: replica.Format10})
+	return fault.AsNotApplied(err)
 }
 
 // unconvertedError rejects a command that needs a conversion while the group has the command type of v0.2.

@@ -61,6 +61,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
 	managed := s.Desc("queue_managed", "1, except for a queue of an earlier release that has had no write since the upgrade.")
+	holdsJobs := s.Desc("queue_holds_jobs", "1 if the entries of the queue are meant for workers, and 0 for a plain priority queue.")
 	oldestReady := s.Desc("oldest_ready_job_seconds", "Time for which the longest-waiting ready job has been ready.")
 	completed := s.Desc("jobs_completed_total", "Jobs that any worker has completed.")
 	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts that ended with an error, a panic or an expired lease.")
@@ -105,11 +106,13 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			if !ok {
 				return
 			}
-			isManaged := 0.0
-			if stats.Managed {
-				isManaged = 1
+			for desc, isSet := range map[*prometheus.Desc]bool{managed: stats.Managed, holdsJobs: stats.HoldsJobs} {
+				value := 0.0
+				if isSet {
+					value = 1
+				}
+				out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, key.Name, key.ID)
 			}
-			out <- prometheus.MustNewConstMetric(managed, prometheus.GaugeValue, isManaged, key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), key.Name, key.ID)

@@ -121,12 +121,11 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if f == nil {
 		return groups.ErrClosed
 	}
-	c.Local.WarnAboutExport(new(c.replicaStatus()))
 	rows := f.ExportedRows()
 	if clientopt.IsEphemeralExport(ctx) {
 		rows = f.Rows()
 	}
-	return c.WriteExport(ctx, w, f.Schema(), rows, func(key string) replica.Job { return f.Queue().Job(key) })
+	return c.WriteExport(ctx, w, f, rows)
 }
 
 // Prepare implements eventlog.Role.

@@ -157,7 +157,7 @@ const maxStatusError = 256
 func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
 	if s, ok := i.jobStats(timeout); ok {
 		i.metrics.jobs.Store(&status.JobSummary{
-			Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
+			Managed: s.Managed, HoldsJobs: s.HoldsJobs, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts, Dropped: s.Dropped,
 			ResultsDropped: s.ResultsDropped, BlockedSchedules: int(i.metrics.blockedSchedules.Load()),
 			LastError: names.Line(names.ParseFailure(s.LastError).Message, maxStatusError), LastErrorAt: s.LastErrorAt,

@@ -60,7 +60,6 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	c.state.inspect(func(m *stateMachine) {
 		schema, overfull = *m.data.Schema(), m.data.Overfull()
 		if c.Kind.Prioritized {
-			s.Steps = m.data.Queue().NumbersJobs()
 			s.Jobs = jobStatsOf(m.data.Queue(), c.Now())
 		}
 	})
@@ -99,7 +98,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 func jobStatsOf(q *replica.Queue, now int64) exchange.JobStats {
 	states, totals := q.States(now), q.Totals()
 	s := exchange.JobStats{
-		Managed: q.Managed(), Paused: q.Paused(),
+		Managed: q.Managed(), HoldsJobs: q.HoldsJobs(), Paused: q.Paused(),
 		Ready: states[replica.JobReady], Delayed: states[replica.JobDelayed],
 		Taken: states[replica.JobTaken], Failed: states[replica.JobFailed],
 		Completed: totals.Completed, FailedAttempts: totals.FailedAttempts, Dropped: totals.Dropped,
@@ -128,9 +127,12 @@ func droppedResultsNote(n uint64) string {
 	return fmt.Sprintf("the queue has dropped %d results before their time, because they exceeded the policy's size limit", n)
 }
 
-// sourcesNote warns of the limit on sources. It is empty while the collection has less than three quarters of them.
+// isNearSourceLimit reports whether n sources are at least three quarters of the limit.
+func isNearSourceLimit(n int) bool { return n >= replica.MaxSources*3/4 }
+
+// sourcesNote warns of the limit on sources. It is empty unless the collection is near that limit.
 func sourcesNote(n int) string {
-	if n < replica.MaxSources*3/4 {
+	if !isNearSourceLimit(n) {
 		return ""
 	}
 	return fmt.Sprintf("the collection has %d of at most %d sources; delete those whose producers have finished", n, replica.MaxSources)

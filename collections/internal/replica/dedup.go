@@ -44,6 +44,8 @@ type dedupTable struct {
 	expiring, large btree.Map[string, struct{}]
 	largeBytes      int
 	accepted        sequenceSets
+	// internalSources is the number of records for which isInternalSource is true.
+	internalSources int
 
 	// forgets is set from Format5 on, which uses the following fields; see source.go.
 	forgets   bool
@@ -158,6 +160,8 @@ func (t *dedupTable) put(rec *record) {
 	age := dueKey(rec.at.Time, id)
 	if rec.mode != BySource {
 		t.expiring.Set(age, struct{}{})
+	} else if isInternalSource(rec.id) {
+		t.internalSources++
 	}
 	if n := rec.largeSize(); n > 0 {
 		t.large.Set(age, struct{}{})
@@ -189,6 +193,9 @@ func (t *dedupTable) remove(rec *record) {
 	t.records.Delete(string(rec.id[:]))
 	age := dueKey(rec.at.Time, string(rec.id[:]))
 	t.expiring.Delete(age)
+	if rec.mode == BySource && isInternalSource(rec.id) {
+		t.internalSources--
+	}
 	if n := rec.largeSize(); n > 0 {
 		t.large.Delete(age)
 		t.largeBytes -= n
@@ -241,7 +248,7 @@ func (t *dedupTable) lookup(o *Identity) (Result, bool) {
 }
 
 // makeRoom ensures that the command can be recorded, or returns why it cannot.
-func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
+func (t *dedupTable) makeRoom(o *Identity, now int64, f Format) Problem {
 	if o.Item != nil {
 		t.forgetFinished(o)
 		if t.entryCount() >= maxItemEntries {
@@ -250,7 +257,7 @@ func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
 	}
 	full := t.expiring.Len() >= MaxRecords
 	if o.Mode == BySource {
-		full = t.sourceCount() >= MaxSources
+		full = !t.hasRoomForSource(o.ID, f)
 	}
 	if !full {
 		return None
@@ -334,6 +341,7 @@ func (t *dedupTable) copy() *dedupTable {
 	return &dedupTable{
 		records: *t.records.Copy(), expiring: *t.expiring.Copy(), large: *t.large.Copy(), largeBytes: t.largeBytes, accepted: t.accepted.copy(),
 		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(), itemTimes: *t.itemTimes.Copy(), steps: t.steps.copy(),
+		internalSources: t.internalSources,
 	}
 }
 

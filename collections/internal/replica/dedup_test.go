@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"reflect"
@@ -144,6 +145,45 @@ func TestDeduplicationLimits(t *testing.T) {
 	}
 	if n := d.dedup.records.Len(); n != MaxSources {
 		t.Errorf("%d records remain, want only the records of the sources", n)
+	}
+}
+
+// Internal sources take no room from Format10 on. Below it they must, because v0.15 applies the same commands.
+func TestInternalSourcesAndLimit(t *testing.T) {
+	for format, exempt := range map[Format]bool{Format9: false, Format10: true} {
+		d := newDedupTest()
+		d.raiseFormat(format)
+		write := func(id RecordID, sequence uint64) Problem {
+			cmd := Command{Identity: &Identity{Mode: BySource, ID: id, Sequence: sequence}}
+			return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd).Problem
+		}
+		for _, sequence := range []uint64{2, 3, 1} { // adds, overwrites and replaces the records
+			write(ConfigurationSource, sequence)
+			write(optionSources[SettingKeepBytes], sequence)
+		}
+		var snapshot bytes.Buffer
+		restored := New(KindTable)
+		if _, err := d.Freeze().WriteTo(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		if err := restored.Restore(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		if counts := [...]int{d.SourceCount(), d.Freeze().SourceCount(), restored.SourceCount()}; counts != [3]int{} {
+			t.Errorf("format %d: a replica, its copy and its snapshot have %v sources", format, counts)
+		}
+		for i := range uint64(MaxSources - 2) {
+			d.dedup.records.Set(itemKey(RecordID{}, i), "")
+		}
+		got := [...]bool{
+			d.put(BySource, "plain", 1, "").Problem == None,
+			d.applyStep(jobMark(1), "").Problem == None,
+			write(optionSources[SettingKeepFor], 1) == None,
+			d.put(BySource, "one more", 1, "").Problem == None,
+		}
+		if want := [...]bool{exempt, exempt, exempt, false}; got != want {
+			t.Errorf("format %d: the accepted writes are %v, want %v", format, got, want)
+		}
 	}
 }
 

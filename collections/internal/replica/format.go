@@ -34,6 +34,8 @@ const (
 	Format8 Format = 8
 	// Format9 adds large values; see [Command.HasLargeValue]. Only a command with such a value raises a collection to it.
 	Format9 Format = groupformat.LargeValues
+	// Format10 exempts the internal sources from [MaxSources]. Only a collection that is near that limit is raised to it.
+	Format10 Format = 10
 
 	// LatestFormat is the format to which all collections are converted.
 	LatestFormat = Format8
@@ -42,7 +44,7 @@ const (
 // Fields implements [wirefmt.Message].
 func (f *Format) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, f)
-	if *f < Format5 || *f > Format9 {
+	if *f < Format5 || *f > Format10 {
 		c.Fail("unknown format %d", *f)
 	}
 }

@@ -227,7 +227,7 @@ func (r *Replica) applyIdentified(c *Command) Result {
 		r.leaveWaitQueue(c)
 		return res
 	}
-	if problem := r.dedup.makeRoom(o, now); problem != None {
+	if problem := r.dedup.makeRoom(o, now, r.format); problem != None {
 		return Result{Problem: problem}
 	}
 	res = r.executeIdentified(c)

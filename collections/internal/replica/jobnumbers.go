@@ -25,9 +25,6 @@ type jobNumbers struct {
 	released btree.Set[uint64]
 }
 
-// NumbersJobs reports whether the queue identifies its jobs for steps.
-func (q *Queue) NumbersJobs() bool { return q.numbers != nil }
-
 func (it *queueItem) orderSequence() uint64 {
 	return binary.BigEndian.Uint64([]byte(it.orderKey[len(it.priority()):]))
 }

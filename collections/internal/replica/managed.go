@@ -45,6 +45,8 @@ type managedState struct {
 	results resultStore
 	// schedules holds the stored schedules by name. The entries do not expire.
 	schedules expiringMap[StoredSchedule]
+
+	usage queueUsage
 }
 
 // Totals summarizes the attempts since a queue became managed.
@@ -62,6 +64,7 @@ type Totals struct {
 func (m *managedState) copy() *managedState {
 	return &managedState{
 		m.since, m.policy, m.totals, m.superseded.copy(), m.completed.copy(), m.ticks.copy(), m.paused, m.results.copy(), m.schedules.copy(),
+		usageUnknown,
 	}
 }
 

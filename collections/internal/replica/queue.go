@@ -159,6 +159,9 @@ func (q *Queue) has(key string) (Value, bool) {
 }
 
 func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
+	if q.managed != nil {
+		q.managed.usage.observe(op.act)
+	}
 	switch op.act {
 	case Push, Schedule:
 		if grew := q.push(r, op, Value{op.value, typ}, res); grew {
@@ -238,7 +241,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 	}
 	q.put(&p)
 	if q.numbers != nil {
-		if had && q.mayHaveSteps(&old) {
+		if had && q.wasAttempted(&old) {
 			res.Discarded.Replaced++
 			res.Discarded.LastKey = p.key
 		}

@@ -312,7 +312,7 @@ func (r *Replica) Sources(after []byte) iter.Seq[Source] {
 	}
 }
 
-// SourceCount returns the number of sources, which [MaxSources] limits.
+// SourceCount returns the number of sources that users have created, which [MaxSources] limits.
 func (r *Replica) SourceCount() int {
 	if r.dedup == nil {
 		return 0
@@ -320,7 +320,15 @@ func (r *Replica) SourceCount() int {
 	return r.dedup.sourceCount()
 }
 
-func (t *dedupTable) sourceCount() int { return t.records.Len() - t.expiring.Len() }
+func (t *dedupTable) sourceCount() int { return t.records.Len() - t.expiring.Len() - t.internalSources }
+
+// hasRoomForSource reports whether a collection of a format can add a source.
+func (t *dedupTable) hasRoomForSource(id RecordID, f Format) bool {
+	if f < Format10 {
+		return t.sourceCount()+t.internalSources < MaxSources
+	}
+	return t.sourceCount() < MaxSources || isInternalSource(id)
+}
 
 // sourceFields reads or writes what Format5 adds to the table.
 func (t *dedupTable) sourceFields(c *wirefmt.Coder) {

@@ -224,7 +224,7 @@ func (t *dedupTable) applyStep(r *Replica, c *Command) Result {
 		r.leaveWaitQueue(c)
 		return res
 	}
-	hasRoom := t.noteStep(source, o, at)
+	hasRoom := t.noteStep(source, o, at, r.format)
 	if !hasRoom {
 		return Result{Problem: TooManySources}
 	}
@@ -244,9 +244,9 @@ func (t *dedupTable) applyStep(r *Replica, c *Command) Result {
 }
 
 // noteStep creates or updates the source of a step. It returns false if there is no room for a new source.
-func (t *dedupTable) noteStep(source RecordID, o *Identity, at LogPosition) bool {
+func (t *dedupTable) noteStep(source RecordID, o *Identity, at LogPosition, f Format) bool {
 	old, known := t.get(source)
-	if !known && t.sourceCount() >= MaxSources {
+	if !known && !t.hasRoomForSource(source, f) {
 		return false
 	}
 	id := string(source[:])

@@ -142,6 +142,17 @@ func (g *Group) RefusedMember() string {
 	return ""
 }
 
+// MembersSupport reports whether all other members have a bond, and the peers of all bonds support a protocol version. It is safe for
+// concurrent use.
+func (g *Group) MembersSupport(version uint8) bool {
+	s := g.State()
+	isOlder := func(b BondInfo) bool { return b.Version < version }
+	isUnknown := func(m core.Member) bool {
+		return m.Peer != g.cfg.Engine.Self && !slices.ContainsFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == m.Peer })
+	}
+	return s.Online && !slices.ContainsFunc(s.Bonds, isOlder) && !slices.ContainsFunc(s.Members, isUnknown)
+}
+
 // discardObsolete drops the queued messages if the status, which may be nil, starts a new term. Entries and calls are
 // sent again in that term, and on a slow link their old copies would delay them by minutes.
 func (l *loop) discardObsolete(s *core.Status) {

@@ -53,13 +53,14 @@ func (an *Analyzer) trackBacklogs(v *view) {
 	an.backlogs = v.backlogs
 }
 
-// queueFindings returns a finding for each job queue that is not draining. A plain priority queue, which never had a
-// worker, may keep its entries indefinitely.
+// queueFindings returns a finding for each job queue that is not draining. A plain priority queue may keep its
+// entries indefinitely.
 func (v *view) queueFindings() (out []finding) {
 	for i := range v.Groups {
 		g := &v.Groups[i]
 		jobs, b := g.Collection.Jobs, v.backlogs[g.ID]
-		if !g.Online || !b.hadWorker || jobs.OldestReadyAge() < maxJobWait || b.shrank || jobs.Ready < b.ready {
+		needsWorkers := jobs.HoldsJobs || b.hadWorker
+		if !g.Online || !needsWorkers || jobs.OldestReadyAge() < maxJobWait || b.shrank || jobs.Ready < b.ready {
 			continue
 		}
 		f := v.groupFinding(g, "queue-not-draining", diagnose.Warn)

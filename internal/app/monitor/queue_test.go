@@ -21,6 +21,9 @@ func TestQueueNotDraining(t *testing.T) {
 		"after its worker has stopped": {func(round int) status.JobSummary {
 			return status.JobSummary{Ready: 1 + round, Taken: 1 - min(round, 1), OldestReady: old}
 		}, "warn: orders is not draining; it has 40 ready jobs, the oldest has waited 11m, and workers hold 0 jobs"},
+		"never had a worker": {func(int) status.JobSummary {
+			return status.JobSummary{HoldsJobs: true, Ready: 1, OldestReady: old}
+		}, "warn: orders is not draining; it has 1 ready job, the oldest has waited 11m, and workers hold 0 jobs"},
 		"plain priority queue": {jobs: func(int) status.JobSummary {
 			return status.JobSummary{Managed: true, Ready: 7, OldestReady: old}
 		}},

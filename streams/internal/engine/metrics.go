@@ -46,6 +46,7 @@ type sinkMetrics struct {
 	items, bytes, dropped, replaced, undelivered metric.Number
 
 	waiting func() int // returns the number of queued items; safe for concurrent use
+	stalled func() int // is Sink.stalledSeconds
 }
 
 func sinkSeries(part *metric.Subsystem) *metric.Set[sinkMetrics] {
@@ -60,6 +61,7 @@ func sinkSeries(part *metric.Subsystem) *metric.Set[sinkMetrics] {
 	s.CollectExtra = collectNonzero(s.Desc("producer_items_replaced_total", "Queued items that a newer item replaced, counted once for each consumer."), func(m *sinkMetrics) *metric.Number { return &m.replaced })
 	s.Counter("producer_items_undelivered_total", "Items that were not added to any consumer's queue.", func(m *sinkMetrics) *metric.Number { return &m.undelivered })
 	s.GaugeFunc("producer_items_waiting", "Items queued for consumers, counted once for each consumer.", func(m *sinkMetrics) int { return m.waiting() })
+	s.GaugeFunc("producer_stalled_seconds", "Time for which a consumer has blocked the producer without making progress.", func(m *sinkMetrics) int { return m.stalled() })
 	return s
 }
 

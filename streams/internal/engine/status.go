@@ -50,6 +50,14 @@ func (s *Sink) BlockedBy() (slowest *Channel, since time.Time) {
 	return slowest, since
 }
 
+// stalledSeconds returns the time since the last progress of the consumer that blocks the producer, or zero if there is none.
+func (s *Sink) stalledSeconds() int {
+	if c, since := s.BlockedBy(); c != nil {
+		return int(time.Since(since).Seconds())
+	}
+	return 0
+}
+
 // slowWarnInterval is the minimum interval between a producer's warnings about slow consumers.
 const slowWarnInterval = time.Minute
 

@@ -196,7 +196,7 @@ func isExport(text []byte) bool {
 		if name == "collection" {
 			return true
 		}
-		element = element && slices.Contains([]string{"key", "value", "priority", "expires", "state", "until"}, name)
+		element = element && slices.Contains([]string{"key", "value", "priority", "expires", "state", "until", "steps"}, name)
 	}
 	return err == io.EOF || err == nil && element
 }
