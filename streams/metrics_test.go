@@ -119,13 +119,13 @@ func TestSeriesAreRemovedWithStream(t *testing.T) {
 		send(t, one, 1, 2)
 		send(t, two, 3)
 		time.Sleep(time.Second)
-		if n, sent := series(); n != 14 || sent != 6 {
-			t.Errorf("%d series, %v items sent, want 14 for the stream and 6", n, sent)
+		if n, sent := series(); n != 15 || sent != 6 {
+			t.Errorf("%d series, %v items sent, want 15 for the stream and 6", n, sent)
 		}
 		one.Close()
 		c.Close()
-		if n, sent := series(); n != 14 || sent != 2 {
-			t.Errorf("%d series, %v items sent, want 14 for the stream and 2", n, sent)
+		if n, sent := series(); n != 15 || sent != 2 {
+			t.Errorf("%d series, %v items sent, want 15 for the stream and 2", n, sent)
 		}
 		two.Close()
 		if n, _ := series(); n != 5 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge"
@@ -74,8 +73,7 @@ func (c *member) exemptInternalSources(ctx context.Context, p *proposal) error {
 	if !needsFormat || !bridge.Groups.MembersSupport(c.group, format10Version) {
 		return nil
 	}
-	_, err := c.group.Execute(ctx, replica.Command{Format: replica.Format10})
-	return fault.AsNotApplied(err)
+	return c.raiseFormat(ctx, replica.Format10)
 }
 
 // unconvertedError rejects a command that needs a conversion while the group has the command type of v0.2.

@@ -193,7 +193,12 @@ func (c *member) convert(ctx context.Context, needed bool) error {
 	if i.hasFormat(replica.LatestFormat) {
 		return nil
 	}
-	_, err := c.group.Execute(ctx, replica.Command{Format: replica.LatestFormat})
+	return c.raiseFormat(ctx, replica.LatestFormat)
+}
+
+// raiseFormat executes a command that only gives the collection a format. Its error wraps groups.ErrNotApplied.
+func (c *member) raiseFormat(ctx context.Context, f replica.Format) error {
+	_, err := c.group.Execute(ctx, replica.Command{Format: f})
 	return fault.AsNotApplied(err)
 }
 
