@@ -180,7 +180,7 @@ const scenarios = {
     await events.append({ account: "a" });
     const workers = events.workers("ledger", { orderBy: "account", stopAtDeadLetter: true });
     const pool = workers.runPool(() => overtaken.abort(), { signal: overtaken.signal });
-    await assert.rejects(pool, { code: "invalid_argument", effect: "none", message: /retry or purge/ });
+    await assert.rejects(pool, { code: "failed_precondition", effect: "none", message: /retry or purge/ });
   },
 
   async log() {

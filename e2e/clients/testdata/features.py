@@ -165,7 +165,7 @@ def stopping() -> None:
     job.fail("malformed", permanent=True)
     workers = events.workers("ledger", order_by="account", stop_at_dead_letter=True)
     stop = threading.Event()
-    error = fails("invalid_argument", "none", "", lambda: workers.run_pool(lambda _: stop.set(), stop=stop))
+    error = fails("failed_precondition", "none", "", lambda: workers.run_pool(lambda _: stop.set(), stop=stop))
     assert "retry or purge" in str(error)
 
 
