@@ -55,6 +55,10 @@ func (hooks) AwaitFirstSync(ctx context.Context, group any) error {
 
 func (hooks) IsFull(group any) bool { return handleOf(group).host.Full() }
 
+func (hooks) MembersSupport(group any, version uint8) bool {
+	return handleOf(group).host.MembersSupport(version)
+}
+
 func (hooks) Denials(group any) map[PeerID]string { return handleOf(group).denials() }
 
 func (hooks) QuorumSilence(group any) (time.Duration, bool) {

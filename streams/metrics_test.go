@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -118,13 +119,13 @@ func TestSeriesAreRemovedWithStream(t *testing.T) {
 		send(t, one, 1, 2)
 		send(t, two, 3)
 		time.Sleep(time.Second)
-		if n, sent := series(); n != 14 || sent != 6 {
-			t.Errorf("%d series, %v items sent, want 14 for the stream and 6", n, sent)
+		if n, sent := series(); n != 15 || sent != 6 {
+			t.Errorf("%d series, %v items sent, want 15 for the stream and 6", n, sent)
 		}
 		one.Close()
 		c.Close()
-		if n, sent := series(); n != 14 || sent != 2 {
-			t.Errorf("%d series, %v items sent, want 14 for the stream and 2", n, sent)
+		if n, sent := series(); n != 15 || sent != 2 {
+			t.Errorf("%d series, %v items sent, want 15 for the stream and 2", n, sent)
 		}
 		two.Close()
 		if n, _ := series(); n != 5 {
@@ -134,6 +135,48 @@ func TestSeriesAreRemovedWithStream(t *testing.T) {
 		d.Close()
 		if n, _ := series(); n != 0 {
 			t.Errorf("%d series are left", n)
+		}
+	})
+}
+
+// The metric rises only while a consumer blocks the producer without reading.
+func TestStalledConsumerMetric(t *testing.T) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+		reg := prometheus.NewRegistry()
+		p := produce[int](t, net.Add(mosaik.WithMetrics(reg)))
+		net.DiscoverAll(t.Context())
+		c := consume[int](t, net.Node(0))
+		stalled := func() float64 {
+			all, err := reg.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, f := range all {
+				if f.GetName() == "mosaik_streams_producer_stalled_seconds" {
+					return f.GetMetric()[0].GetGauge().GetValue()
+				}
+			}
+			return -1
+		}
+		send(t, p, 0)
+		time.Sleep(2 * time.Minute)
+		if got := stalled(); got != 0 {
+			t.Errorf("the metric is %v while the queue has room", got)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		sent := 1
+		for p.Send(ctx, sent) == nil {
+			sent++
+		}
+		if got := stalled(); got < 110 || got > 120 {
+			t.Errorf("the metric is %v after two minutes", got)
+		}
+		for i := range sent {
+			expect(t, c, i)
+		}
+		if got := stalled(); got != 0 {
+			t.Errorf("the metric is %v after the consumer has resumed", got)
 		}
 	})
 }
