@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
 // rotation is an in-memory map on three nodes that are restarted with different options.
@@ -157,6 +158,24 @@ func TestChangeValidators(t *testing.T) {
 		waitOnline(t, r.maps[2])
 		r.roll(created)
 		r.roll(created, collections.WithGroup(groups.RequireTicket(b)), collections.RequireTicket(a))
+	})
+}
+
+// The steps of "Add an audience later" in the manual keep a map and its writes.
+func TestAddAudience(t *testing.T) {
+	tier.Need(t, tier.CI, "it restarts 10 nodes")
+	t.Parallel()
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		plain, orders := tickettest.WithOptions("office"), tickettest.WithOptions("office", jwt.Audience("orders"))
+		old := collections.RequireTicket(plain)
+		changed := []collections.Option{collections.RequireTicket(orders), collections.CreatedWith(old)}
+		r := startRotation(t, net, []tickettest.Issuer{plain}, old)
+		r.issuers = []tickettest.Issuer{plain, orders}
+		r.roll(old)
+		r.roll(changed...)
+		r.issuers = []tickettest.Issuer{orders}
+		r.roll(changed...)
+		r.checkRejected(old)
 	})
 }
 

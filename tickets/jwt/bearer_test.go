@@ -41,8 +41,8 @@ func TestBearerWarnsAboutBadLine(t *testing.T) {
 }
 
 // A validator with audiences accepts a token if and only if the token has one of them. A validator without audiences
-// accepts a token if and only if the token has none.
-func TestBearerAudiences(t *testing.T) {
+// accepts a token if and only if the token has none. The rule is the same for bearer tokens and for tickets.
+func TestAudiences(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "HS256")
 	lists := [][]string{{}} // all lists of up to three names
@@ -61,6 +61,7 @@ func TestBearerAudiences(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		ofTickets := newValidator(t, opts...)
 		for _, list := range lists {
 			isShared := slices.ContainsFunc(list, func(name string) bool { return slices.Contains(own, name) })
 			want := isShared || len(own)+len(list) == 0
@@ -72,9 +73,13 @@ func TestBearerAudiences(t *testing.T) {
 				forms = append(forms, claims{"exp": expires, "aud": list[0]})
 			}
 			for _, c := range forms {
-				_, _, err := v.Validate(t.Context(), string(sign(t, k, nil, c)))
-				if (err == nil) != want || err != nil && !strings.Contains(err.Error(), "aud is ") {
-					t.Errorf("aud %#v at a validator for %q: got %v, want accepted: %v", c["aud"], own, err, want)
+				_, _, asBearer := v.Validate(t.Context(), string(sign(t, k, nil, c)))
+				c["sub"] = holder.String()
+				_, asTicket := ofTickets.validate(t.Context(), sign(t, k, nil, c), holder, time.Now())
+				for kind, err := range map[string]error{"bearer token": asBearer, "ticket": asTicket} {
+					if (err == nil) != want || err != nil && !strings.Contains(err.Error(), "aud is ") {
+						t.Errorf("%s with aud %#v at a validator for %q: got %v, want accepted: %v", kind, c["aud"], own, err, want)
+					}
 				}
 			}
 		}

@@ -12,7 +12,7 @@ import (
 // BindByAudience additionally accepts tokens that name the peer in their audience (aud). Use it with workload identity
 // providers such as Kubernetes, SPIFFE and Google, which set the subject themselves and let the caller choose only the
 // audience. With Audience("orders"), the token's audience must be either "orders/" followed by the peer's id, or a list
-// that contains both "orders" and the id.
+// that contains both "orders" and the id. Without [Audience], it must be only the id.
 //
 // Every client of the provider can request any audience, so restrict the workloads with [Subject], [Claim] or [Check].
 // Otherwise the validator reports a warning; see [NewValidator].
@@ -41,6 +41,8 @@ func (s *settings) bindBy(option, claim string) {
 	s.requireRole(roleValidator, option)
 	s.addStrings(option, &s.binding, []string{claim})
 }
+
+func (s *settings) bindsByAudience() bool { return slices.Contains(s.binding, "aud") }
 
 // BoundTo returns an error unless the subject (sub) or the confirmation (cnf) binds the token to this peer. It checks
 // nothing else.
@@ -102,15 +104,22 @@ func cutPeer(audience string, peer id.PeerID) (name string, ok bool) {
 // hasPeerAudience reports whether the validator binds by audience and the token contains an accepted audience in the
 // form NAME/PEER. Such an audience satisfies both the binding and the Audience option.
 func (s *settings) hasPeerAudience(t *Token, peer id.PeerID) bool {
-	return slices.Contains(s.binding, "aud") && slices.ContainsFunc(t.Audience, func(audience string) bool {
+	return s.bindsByAudience() && slices.ContainsFunc(t.Audience, func(audience string) bool {
 		name, ok := cutPeer(audience, peer)
 		return ok && slices.Contains(s.audiences, name)
 	})
 }
 
-// checkAudience returns an error if the token has none of the validator's audiences.
+// checkAudience returns an error if the token is meant for another service (RFC 7519, section 4.1.3).
 func (s *settings) checkAudience(t *Token, peer id.PeerID) error {
-	if s.hasPeerAudience(t, peer) {
+	// An entry that only binds the token to its peer names no service.
+	namesService := func(audience string) bool { return !s.bindsByAudience() || !isPeer(audience, peer) }
+	switch {
+	case len(s.audiences) == 0 && slices.ContainsFunc(t.Audience, namesService):
+		// The claim comes last, because groups and streams truncate a reason to 256 bytes.
+		return fmt.Errorf("the validator has no audience; to add one and keep a group's id, pass the old validator to "+
+			"CreatedWith or --created-with-ticket; the ticket's aud is %s", quoteList(t.Audience))
+	case s.hasPeerAudience(t, peer):
 		return nil
 	}
 	return oneOf("aud", s.audiences, t.Audience...)

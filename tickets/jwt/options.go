@@ -109,9 +109,11 @@ func Issuer(names ...string) Option {
 }
 
 // Audience sets the audiences of tokens (aud), such as a service name or a network id. A validator rejects tokens that
-// have none of its audiences. Always set this option: without it, a ticket validator also accepts tokens that were issued
-// for other applications, and reports a warning. A [BearerValidator] without it accepts only tokens without an audience.
-// The audiences are part of the validator's signature.
+// have none of its audiences. A validator without this option rejects tokens that have an audience, because they are
+// meant for another service.
+//
+// The audiences are part of the validator's signature, and thus of a group's id. To add one to a running group, see
+// docs/operate/tickets.md.
 func Audience(names ...string) Option {
 	return func(s *settings) { s.addStrings("Audience", &s.audiences, names) }
 }

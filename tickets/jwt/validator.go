@@ -34,6 +34,7 @@ var (
 //
 //   - one of the keys verifies its signature,
 //   - it is bound to the peer (see [Token.BoundTo], [BindByAudience] and [BindByClaim]),
+//   - it has one of the validator's audiences (aud), or neither has an audience (see [Audience]),
 //   - it has an expiry (exp), unless [AllowNonExpiring] is set, and has not expired,
 //   - it was issued (iat) at most 30 s in the future,
 //   - it is already valid (nbf), with the same allowance if nbf is not after iat, and
@@ -42,8 +43,8 @@ var (
 // The error for a rejected token names the claim, its value and the expected value.
 //
 // The validator is a [tickets.Reviser]: peers are disconnected within a second after they are revoked or their key is
-// removed from the [KeyFile]. It is also a [tickets.Warner]: a warning appears in the node's log and status if the
-// validator has no [Audience], and while one of its files is unusable.
+// removed from the [KeyFile]. It is also a [tickets.Warner]: a warning appears in the node's log and status if
+// [BindByAudience] admits every workload, and while one of the validator's files is unusable.
 func NewValidator(opts ...Option) (tickets.Validator, error) {
 	v, err := validatorOf(opts)
 	if err != nil {

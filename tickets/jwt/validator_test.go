@@ -49,7 +49,7 @@ func TestClaims(t *testing.T) {
 		"other audiences":    {claims{"aud": []string{"x", "y"}}, []Option{Audience("a")}, `aud is "x", "y", want "a"`, 0},
 		"no audience":        {nil, []Option{Audience("a")}, `aud is missing, want "a"`, 0},
 		"empty audience":     {claims{"aud": []string{}}, []Option{Audience("a")}, `aud is missing`, 0},
-		"unwanted audience":  {claims{"aud": "a"}, nil, "", time.Hour},
+		"unwanted audience":  {claims{"aud": "a"}, nil, `the validator has no audience`, 0},
 		"audience, a number": {claims{"aud": 1}, nil, `aud is 1, want a string or a list of strings`, 0},
 
 		"another peer":          {claims{"sub": thief.String()}, nil, "bound to another peer: sub is " + thief.Short() + ", want " + holder.Short(), 0},

@@ -2,19 +2,13 @@ package jwt
 
 import (
 	"fmt"
-	"slices"
 	"time"
 )
 
 // Warnings implements tickets.Warner.
 func (v *validator) Warnings() (out []string) {
-	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	if len(v.audiences) == 0 {
-		warn("%s has no Audience, so it accepts tokens that were issued for other applications: "+
-			"set jwt.Audience; this changes the ids of existing groups unless you follow docs/operate/tickets.md", v.label())
-	}
-	if slices.Contains(v.binding, "aud") && len(v.subject)+len(v.claims)+len(v.checks) == 0 {
-		warn("%s has BindByAudience without Subject, Claim or Check, so it accepts every client of the identity provider", v.label())
+	if v.bindsByAudience() && len(v.subject)+len(v.claims)+len(v.checks) == 0 {
+		out = append(out, v.label()+" has BindByAudience without Subject, Claim or Check, so it accepts every client of the identity provider")
 	}
 	return append(out, v.fileWarnings()...)
 }

@@ -20,20 +20,23 @@ type Issuer struct {
 
 // New returns an issuer whose key is derived from name. Issuers with the same name accept each other's tickets, and
 // their validators have the same signature.
-func New(name string) Issuer {
+func New(name string) Issuer { return WithOptions(name, jwt.Issuer(name), jwt.Audience(name)) }
+
+// WithOptions is like [New], but the options set all claims of the tickets and all conditions of the validator.
+func WithOptions(name string, opts ...jwt.Option) Issuer {
 	seed := sha256.Sum256([]byte(name))
 	private, err := jwt.PrivateKey("EdDSA", seed[:])
 	check(err)
 	public, err := private.Public()
 	check(err)
-	signer, err := jwt.NewIssuer(private, jwt.Issuer(name), jwt.Audience(name))
+	signer, err := jwt.NewIssuer(private, opts...)
 	check(err)
-	valid, err := jwt.NewValidator(jwt.Keys(public), jwt.Issuer(name), jwt.Audience(name))
+	valid, err := jwt.NewValidator(append([]jwt.Option{jwt.Keys(public)}, opts...)...)
 	check(err)
 	return Issuer{valid, signer}
 }
 
-// check panics if err is not nil. No issuer name can cause an error.
+// check panics if err is not nil. Only an invalid option can cause an error.
 func check(err error) {
 	if err != nil {
 		panic(fmt.Sprintf("tickettest: %v", err))

@@ -54,10 +54,10 @@ func countNotes(notes []string, phrase string) int {
 
 func echo(_ context.Context, n int) (int, error) { return n, nil }
 
-// A node logs once that a validator has no audience, and has a note in its status while the validator is in use.
-func TestWarningWithoutAudience(t *testing.T) {
+// A node logs the warning of a validator once, and has a note in its status while the validator is in use.
+func TestWarningWhileInUse(t *testing.T) {
 	t.Parallel()
-	const phrase = "has no Audience"
+	const phrase = "has BindByAudience without Subject"
 	key := must(jwt.GenerateKey("EdDSA"))
 	simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
 		var log logBuffer
@@ -84,10 +84,10 @@ func TestWarningWithoutAudience(t *testing.T) {
 				time.Sleep(time.Second) // Status requests are rate limited.
 				remote := must(net.Node(0).StatusOf(t.Context(), node.ID()))
 				if countNotes(node.Status().Notes, phrase) != want || countNotes(remote.Notes, phrase) != want {
-					t.Errorf("%s, %s: the notes are %q, want %d about the audience", name, when, remote.Notes, want)
+					t.Errorf("%s, %s: the notes are %q, want %d about the binding", name, when, remote.Notes, want)
 				}
 			}
-			for opts, want := range map[*[]jwt.Option]int{{jwt.Audience("orders")}: 0, {}: 1} {
+			for opts, want := range map[*[]jwt.Option]int{{}: 0, {jwt.BindByAudience()}: 1} {
 				for range 2 {
 					handle := open(must(jwt.NewValidator(append(*opts, jwt.Keys(key), jwt.Issuer(name))...)))
 					check("open", want)
