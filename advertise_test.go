@@ -9,7 +9,7 @@ import (
 
 func TestWithAdvertise(t *testing.T) {
 	t.Parallel()
-	net, err := mosaik.New(t.Context(), "advertised", mosaik.WithoutRegistry(), mosaik.WithSecret("a secret"), mosaik.WithAdvertise("203.0.113.9:31001"))
+	net, err := mosaik.New(t.Context(), "advertised", mosaik.WithoutRegistry(), mosaik.WithSecret("a secret of sufficient length"), mosaik.WithAdvertise("203.0.113.9:31001"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestWithAdvertise(t *testing.T) {
 func TestOwnAddressFormats(t *testing.T) {
 	t.Parallel()
 	open := func(opts ...mosaik.Option) ([]string, error) {
-		net, err := mosaik.New(t.Context(), "own addresses", append(opts, mosaik.WithoutRegistry(), mosaik.WithSecret("a secret"))...)
+		net, err := mosaik.New(t.Context(), "own addresses", append(opts, mosaik.WithoutRegistry(), mosaik.WithSecret("a secret of sufficient length"))...)
 		if err != nil {
 			return nil, err
 		}

@@ -140,10 +140,11 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 // New returns once the node is listening. It never waits for peers, relays or the internet, and ctx applies only to the
 // call. The node runs until [Network.Close]. Without options it has a new random identity and reach [Host].
 //
-// New fails if the node would reach beyond loopback and has neither a secret nor [WithOpenNetwork]. A node does so with
-// reach [Internet], or if it listens on, advertises or is given a peer at an address other than a loopback address or
-// localhost. With reach [LAN], it listens on all interfaces by default. A node that starts without either never dials
-// another host, even if it remembers or learns its address.
+// New fails if the node would reach beyond loopback, unless it has a secret of at least 16 characters, or has
+// [WithOpenNetwork] and no secret. A node reaches beyond loopback with reach [Internet], or if it listens on, advertises
+// or is given a peer at an address other than a loopback address or localhost. With reach [LAN], it listens on all
+// interfaces by default. A node that starts without either never dials another host, even if it remembers or learns its
+// address.
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
 	network = input.Setting(network)
 	if network == "" {

@@ -23,21 +23,29 @@ func WithOpenNetwork() Option {
 	}
 }
 
-// requireSecret confines a node without a secret to loopback, unless the user has opened the network. It returns an error if
-// the settings of such a node reach further.
+// requireSecret confines a node to loopback if its secret is too short, or if it has none and the user has not opened the
+// network. It returns an error if the settings of such a node reach further. Former secrets may have any length, because a
+// running network could not replace a short secret otherwise.
 func requireSecret(c *node.Config) error {
 	open, err := parseSwitch(os.Getenv(OpenEnv), false)
 	if err != nil {
 		return fmt.Errorf("environment variable %s: %w", OpenEnv, err)
 	}
-	c.LoopbackOnly = c.Secret == "" && !c.OpenNetwork && !open
-	setting := beyondLoopback(c)
-	if !c.LoopbackOnly || setting == "" {
-		return nil
+	short, missing := transport.IsShortSecret(c.Secret), c.Secret == "" && !c.OpenNetwork && !open
+	c.LoopbackOnly = short || missing
+	switch setting := beyondLoopback(c); {
+	case setting == "":
+	case short:
+		return fmt.Errorf(`the network secret needs at least %d characters, because this node has %s: `+
+			`create one with "openssl rand -hex 32"; to change the secret of a running network, restart each node with the new secret in %s `+
+			`and the short one in %s, and then each node again without the short one`, transport.MinSecretLen, setting, SecretEnv, FormerSecretEnv)
+	case missing:
+		return fmt.Errorf(`the network needs a secret, because this node has %s: `+
+			`run "export %s=$(cat secret)" on every host; for a new network, create that file once with "(umask 077; openssl rand -hex 32 >secret)"; `+
+			`to add a secret to a running network, restart each node with the secret and %s=on, and then each node again with only the secret; `+
+			`to admit every host that knows the network name instead, set %s=on`, setting, SecretEnv, SecretOptionalEnv, OpenEnv)
 	}
-	return fmt.Errorf(`the network needs a secret, because this node has %s: `+
-		`run "export %s=$(cat secret)" on every host; for a new network, create that file once with "(umask 077; openssl rand -hex 32 >secret)"; `+
-		`to admit every host that knows the network name instead, set %s=on`, setting, SecretEnv, OpenEnv)
+	return nil
 }
 
 // beyondLoopback describes a setting that connects the node to other hosts, or returns "" if there is none. Peers count,

@@ -2,8 +2,12 @@ package mosaik_test
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -48,14 +52,48 @@ func TestSecretBeyondLoopback(t *testing.T) {
 		if (err == nil) != (c.cause == "") {
 			t.Errorf("case %d: got %v", i, err)
 		}
-		for _, want := range []string{c.cause, "openssl rand", mosaik.SecretEnv, mosaik.OpenEnv} {
+		for _, want := range []string{c.cause, "openssl rand", mosaik.SecretEnv, mosaik.SecretOptionalEnv + "=on", mosaik.OpenEnv} {
 			if err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("case %d: the error lacks %q: %v", i, want, err)
 			}
 		}
-		for _, remedy := range []mosaik.Option{mosaik.WithSecret("a secret"), mosaik.WithOpenNetwork()} {
-			if err := checkSettings(t, append(c.opts, remedy)...); err != nil {
+		short, long := mosaik.WithSecret("short"), mosaik.WithSecret("a secret of sufficient length")
+		for _, remedy := range []options{{long}, {long, mosaik.WithFormerSecret("short")}, {mosaik.WithOpenNetwork()}} {
+			if err := checkSettings(t, slices.Concat(c.opts, remedy)...); err != nil {
 				t.Errorf("case %d with a remedy: %v", i, err)
+			}
+		}
+		// No other setting excuses a short secret.
+		for _, more := range []options{nil, {mosaik.WithOpenNetwork()}, {mosaik.WithSecretOptional()}, {mosaik.WithFormerSecret("a secret of sufficient length")}} {
+			err := checkSettings(t, slices.Concat(c.opts, more, options{short})...)
+			if (err == nil) != (c.cause == "") {
+				t.Errorf("case %d with a short secret: got %v", i, err)
+			}
+			for _, want := range []string{c.cause, "16 characters", mosaik.FormerSecretEnv} {
+				if err != nil && !strings.Contains(err.Error(), want) {
+					t.Errorf("case %d with a short secret: the error lacks %q: %v", i, want, err)
+				}
+			}
+		}
+	}
+}
+
+// Beyond loopback, a secret is accepted if and only if it has 16 characters after normalization.
+func TestSecretLength(t *testing.T) {
+	t.Setenv(mosaik.ReachEnv, "lan")
+	for _, character := range []string{"x", "é", "e\u0301", "密", "x\u200b", "\x81"} {
+		for _, format := range []string{"%s", "\ufeff%s\r\n", "  \"%s\"  "} {
+			if character == "\x81" && format != "%s" { // A binary secret has no quotes or byte-order mark.
+				continue
+			}
+			for n := 1; n <= 20; n++ {
+				secret := fmt.Sprintf(format, strings.Repeat(character, n))
+				t.Setenv(mosaik.SecretEnv, secret)
+				for _, err := range []error{checkSettings(t), checkSettings(t, mosaik.WithSecret(secret))} {
+					if (err == nil) != (n >= 16) {
+						t.Errorf("the secret %q of %d characters: got %v", secret, n, err)
+					}
+				}
 			}
 		}
 	}
@@ -71,13 +109,36 @@ func TestOpenFromEnvironment(t *testing.T) {
 	}
 }
 
-// A node without a secret does not dial an address that it learns at run time or remembers. The final dot makes the name
-// an ordinary DNS name.
+// A node whose secret is missing or short does not dial an address that it learns at run time or remembers, and says why. The
+// final dot makes the name an ordinary DNS name.
 func TestNoDialWithoutSecret(t *testing.T) {
 	t.Parallel()
-	server := openUnregistered(t, t.Name())
-	addr := mosaik.PeerAddr{ID: server.ID(), Addrs: []string{"/dns4/localhost./tcp/" + portOf(t, server)}}
-	if err := openUnregistered(t, t.Name()).Discovery().Dial(t.Context(), addr); !errors.Is(err, transport.ErrNeedsSecret) {
-		t.Errorf("got %v", err)
+	for cause, secret := range map[string][]mosaik.Option{
+		"has no network secret":    nil,
+		"fewer than 16 characters": {mosaik.WithSecret("short")},
+	} {
+		log := new(syncBuffer)
+		server := openUnregistered(t, t.Name(), secret...)
+		client := openUnregistered(t, t.Name(), append(secret, mosaik.WithLogger(slog.New(slog.NewTextHandler(log, nil))))...)
+		err := client.Discovery().Dial(t.Context(), mosaik.PeerAddr{ID: server.ID(), Addrs: []string{"/dns4/localhost./tcp/" + portOf(t, server)}})
+		if err == nil {
+			t.Fatalf("%s: the dial has succeeded", cause)
+		}
+		waitFor(t, 10*time.Second, "the log has the cause", func() bool { return strings.Contains(log.String(), cause) })
+		for place, text := range map[string]string{
+			"error":    err.Error(),
+			"status":   strings.Join(client.Status().Notes, "\n"),
+			"contact":  client.Discovery().Status().Contacts[0].Problem(),
+			"services": client.Discovery().Note(),
+		} {
+			if !strings.Contains(text, cause) || strings.Contains(text, "does not respond") {
+				t.Errorf("%s: got %q, want %q", place, text, cause)
+			}
+		}
+
+		if err := server.Discovery().Dial(t.Context(), client.Addr()); err != nil {
+			t.Fatal(err)
+		}
+		waitFor(t, 10*time.Second, "a connection removes the note", func() bool { return client.Discovery().Note() == "" })
 	}
 }

@@ -203,7 +203,8 @@ func WithTags(tags ...string) Option {
 // WithSecret makes the network private. Connections are rejected unless both sides prove that they know the same
 // secret, which they do without revealing it. Use a long, random secret, because an attacker who obtains a proof can
 // guess the secret offline. Surrounding white space and quotes are removed. Without this option, the environment
-// variable MOSAIK_SECRET applies; see [SecretEnv]. A node that reaches beyond loopback needs a secret; see [New].
+// variable MOSAIK_SECRET applies; see [SecretEnv]. A node that reaches beyond loopback needs a secret of at least
+// 16 characters; see [New].
 func WithSecret(secret string) Option {
 	return func(c *node.Config) error {
 		clean := input.Setting(secret)
@@ -217,7 +218,8 @@ func WithSecret(secret string) Option {
 
 // WithFormerSecret also accepts peers with another secret than the secret of [WithSecret], so that a running network
 // can rotate its secret. Any two nodes with a secret in common can connect. Restart the nodes one at a time with the
-// new and the former secret, and then once more without the former secret.
+// new and the former secret, and then once more without the former secret. A former secret may have fewer than
+// 16 characters.
 //
 // The option can be passed up to three times. Without it, the environment variable MOSAIK_FORMER_SECRET applies; see
 // [FormerSecretEnv]. [New] fails if the node has no current secret. To add a secret to an open network, use

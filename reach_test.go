@@ -16,7 +16,7 @@ func sourceNames(t *testing.T, reach transport.Reach, opts ...mosaik.Option) (na
 	t.Helper()
 	errNoHost := errors.New("no host")
 	_, err := mosaik.New(t.Context(), t.Name(), append(opts, func(c *node.Config) error {
-		c.Reach, c.Secret = reach, "a secret"
+		c.Reach, c.Secret = reach, "a secret of sufficient length"
 		c.NewHost = func(transport.Config) (transport.Host, error) {
 			for _, s := range c.Sources {
 				names = append(names, s.Name())

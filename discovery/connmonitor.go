@@ -175,6 +175,7 @@ func redialTimeout(code link.Code) time.Duration {
 func (c *connMonitor) onConnected(l peerInstance) {
 	p := l.peer
 	c.d.mismatches.forget(p)
+	c.d.undialed.peers.forget(p)
 	if c.d.store.markReachable(p) {
 		c.d.log.Info("peer reached again", "peer", p)
 	}

@@ -69,6 +69,9 @@ func (c ContactStatus) problem() reason.Reason {
 	if other, ok := errors.AsType[*transport.OtherPeerError](c.Err); ok {
 		return reason.Newf(status.CodeContactWrongNode, "a different node listens at the address of %s: %s", name, other.Peer.Short())
 	}
+	if cause, ok := errors.AsType[*transport.SecretError](c.Err); ok {
+		return reason.Newf(status.CodeSecretMismatch, "cannot connect to %s: %v", name, cause)
+	}
 	closed, _ := errors.AsType[*link.CloseError](c.Err)
 	switch cause := c.Refusal(); {
 	case cause == "" && platform.IsConnRefused(c.Err):

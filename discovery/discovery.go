@@ -41,6 +41,7 @@ type Discovery struct {
 	prober     *rttProber
 	conns      *connMonitor
 	mismatches *mismatchTable
+	undialed   undialedPeers
 	// registry is nil if the same-host registry is disabled.
 	registry *hostRegistry
 	sources  []*source
@@ -105,6 +106,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		log:        env.Logger,
 		bus:        newEventBus(),
 		mismatches: newMismatchTable(),
+		undialed:   undialedPeers{peers: newMismatchTable()},
 		done:       make(chan struct{}),
 	}
 	first, err := d.initialEntry()

@@ -136,6 +136,7 @@ func (ns *neighborSet) startAttempt(a PeerAddr) {
 
 // finishAttempt records the result of an attempt to reach a contact.
 func (ns *neighborSet) finishAttempt(p PeerID, err error) {
+	needsSecret := ns.d.recordUndialed(p, err) // first, so that a status with the contact's error also has the note
 	ns.mu.Lock()
 	before, _ := ns.contacts.Get(p)
 	ns.contacts.Done(p, err, time.Now())
@@ -145,7 +146,9 @@ func (ns *neighborSet) finishAttempt(p PeerID, err error) {
 		ns.logReconnected(before)
 		return
 	}
-	ns.logContactFailure(p, err, func(reason string) bool { return ns.contacts.ShouldLog(p, reason, time.Now()) })
+	if !needsSecret {
+		ns.logContactFailure(p, err, func(reason string) bool { return ns.contacts.ShouldLog(p, reason, time.Now()) })
+	}
 }
 
 // run maintains the gossip links and dials the contacts.

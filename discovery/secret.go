@@ -154,16 +154,16 @@ func (d *Discovery) recordMismatch(e transport.Event) {
 	}
 }
 
-// Note describes a problem that keeps peers away and that only this node can see: either another node uses this node's
-// key, or some peers have the same network name but a different secret. It is normally empty. The status of groups and
-// streams includes this note.
+// Note describes a problem that keeps peers away and that only this node can see: another node uses this node's key,
+// some peers have the same network name but a different secret, or this node lacks the secret that it needs to dial its
+// peers. It is normally empty. The status of groups and streams includes this note.
 func (d *Discovery) Note() string {
 	if (nodeAgent{d}).HasDuplicate() {
 		return duplicateNote
 	}
 	n := len(d.mismatches.status(time.Now()))
 	if n == 0 {
-		return ""
+		return d.undialed.note()
 	}
 	return mismatchNote(n)
 }

@@ -69,6 +69,8 @@ type Status struct {
 	unreachableSelf bool
 	// mismatches has the peers in Strangers, and those with an incompatible release.
 	mismatches []agent.Mismatch
+	// undialed describes the peers that this node does not dial because it lacks a secret. It is empty if there are none.
+	undialed string
 	// nearRelayLimits describes the limits that this node's relay has almost reached.
 	nearRelayLimits []string
 	// isolated is true if Unreachable is not empty and the node knows no peer on another host.
@@ -234,6 +236,7 @@ func (d *Discovery) Status() Status {
 	}
 	slices.SortFunc(out.Neighbours, func(a, b NeighbourStatus) int { return a.Peer.Compare(b.Peer) })
 	out.Contacts = ns.contactStatusLocked()
+	out.undialed = d.undialed.note()
 	return out
 }
 
@@ -331,11 +334,12 @@ func (s Status) Notes() []string { return s.notes().Texts() }
 func (s Status) NoteCodes() []status.Code { return s.notes().Codes() }
 
 func (s Status) notes() (out reason.List) {
+	out.Add(status.CodeSecretMismatch, s.undialed)
 	var silent []ContactStatus
 	for _, c := range s.Contacts {
 		switch {
 		case c.Known || c.Own || c.Err == nil:
-		case link.CodeOf(c.Err) == link.CodeBadProof: // reported with Strangers below
+		case c.ProblemCode() == status.CodeSecretMismatch: // reported above, or with Strangers below
 		case c.Origin == overlay.Found.String() && c.Fails < minFailsForNote:
 		case c.Origin == overlay.Remembered.String():
 			silent = append(silent, c)

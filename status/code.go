@@ -123,7 +123,7 @@ const (
 
 // These codes report that two nodes reject each other. They appear with nodes, groups, streams and functions.
 const (
-	// CodeSecretMismatch means that the nodes have different network secrets.
+	// CodeSecretMismatch means that the nodes have different network secrets, or that a node lacks the secret.
 	CodeSecretMismatch Code = "secret-mismatch"
 	// CodeGroupSecretMismatch means that two members of a group have no group secret in common.
 	CodeGroupSecretMismatch Code = "group-secret-mismatch"

@@ -38,7 +38,7 @@ func init() {
 func child(args []string) error {
 	ctx := context.Background()
 	policy, _ := strconv.Atoi(args[1])
-	opts := []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithSecret("a secret"), mosaik.WithoutRegistry(), mosaik.WithListen("/ip4/" + args[3] + "/tcp/4001")}
+	opts := []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithSecret("a secret of sufficient length"), mosaik.WithoutRegistry(), mosaik.WithListen("/ip4/" + args[3] + "/tcp/4001")}
 	if len(args) > 4 {
 		peer, err := mosaik.ParsePeerAddr(args[4])
 		if err != nil {

@@ -28,7 +28,7 @@ var mosaikRoles = roles{
 // onMosaik runs a role on a node with a store, whose peers are the nodes at the lower sites.
 func onMosaik(start func(context.Context, nodeConfig, *mosaik.Network) (*node, error)) func(context.Context, nodeConfig) (*node, error) {
 	return func(ctx context.Context, c nodeConfig) (*node, error) {
-		opts := []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithSecret("a secret"), mosaik.WithoutMDNS(), mosaik.WithoutRegistry(), mosaik.WithListen(c.addr(c.Site))}
+		opts := []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithSecret("a secret of sufficient length"), mosaik.WithoutMDNS(), mosaik.WithoutRegistry(), mosaik.WithListen(c.addr(c.Site))}
 		for site := range c.Site {
 			opts = append(opts, mosaik.WithPeers(c.addr(site)))
 		}

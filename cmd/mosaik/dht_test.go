@@ -94,7 +94,7 @@ func TestDHTListsAnnouncements(t *testing.T) {
 		}
 	}
 
-	out, err = runDHT(t, d, "--json", "--secret", "s", "dht command")
+	out, err = runDHT(t, d, "--json", "--secret", "a secret of sufficient length", "dht command")
 	var view struct {
 		Answered int
 		SeenAs   []string `json:"seen_as"`
@@ -105,6 +105,10 @@ func TestDHTListsAnnouncements(t *testing.T) {
 	}
 	if err != nil || view.Answered == 0 || len(view.SeenAs) != 1 || view.Entries == nil || len(view.Entries) > 0 {
 		t.Errorf("with a different secret: %v\n%s", err, out)
+	}
+
+	if _, err = runDHT(t, d, "--secret", "short", "dht command"); err == nil || !strings.Contains(err.Error(), "fewer than 16 characters") {
+		t.Errorf("with a short secret: %v", err)
 	}
 
 	d.Close()

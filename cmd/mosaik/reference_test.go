@@ -116,9 +116,9 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_MEMORY_LIMIT", "every node", "The [memory limit](../operate/memory.md), such as `512MiB`, or `0` for none."},
 	{"MOSAIK_ZONE", "every node", "The [zone](../operate/members.md#zones) of the node. By default, it has none."},
 	{"MOSAIK_MDNS", "every node", "`off` disables Multicast DNS. The default is `on`."},
-	{"MOSAIK_SECRET", "every node", "The [network secret](../operate/security.md#set-a-network-secret), which a node needs beyond loopback. An empty value is an error."},
+	{"MOSAIK_SECRET", "every node", "The [network secret](../operate/security.md#set-a-network-secret), which a node needs beyond loopback, with at least 16 characters. An empty value is an error."},
 	{"MOSAIK_OPEN", "every node", "`on` lets a node without a secret reach other hosts, which can then join with only the network name."},
-	{"MOSAIK_FORMER_SECRET", "every node", "A second network secret that the node accepts during a [rotation](../operate/secret-rotation.md)."},
+	{"MOSAIK_FORMER_SECRET", "every node", "A second network secret that the node accepts during a [rotation](../operate/secret-rotation.md). It may have any length."},
 	{"MOSAIK_SECRET_OPTIONAL", "every node", "`on` also admits peers without a secret, while a secret is being added or removed. The default is `off`."},
 	{"MOSAIK_REGISTRY", "every node", "The absolute path of the directory through which nodes on one host discover each other. " +
 		"By default, nodes use both `$XDG_RUNTIME_DIR/mosaik` and `mosaik-UID` in the temporary directory."},

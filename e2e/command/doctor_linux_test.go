@@ -83,7 +83,7 @@ func TestDoctor(t *testing.T) {
 			remote.mustRun("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"warning  peer THERE: node ", "over TCP, and not over UDP", "-> Open the UDP port", "ok       nodes: 1 node responded"}},
-		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "guess"},
+		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "the secret of another network"},
 			[]string{"ok       peer THERE", "another network secret", "-> Set the same MOSAIK_SECRET"}},
 		"members do not discover each other": {func(_ *testing.T, local, _ *host) {
 			local.start("node", "apart", "--in-memory", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")

@@ -77,12 +77,12 @@ func TestQuorumBootstrapsWithoutLateHost(t *testing.T) {
 // A host with the wrong secret does not bootstrap a group, and reports which peer rejected it.
 func TestWrongSecret(t *testing.T) {
 	d := deploy(t, 2)
-	first := d.start(0, nil, "-expect=1", "-secret=of the network")
+	first := d.start(0, nil, "-expect=1", "-secret=the secret of the network")
 	first.awaitVoters(1)
-	wrong := d.start(1, []string{d.addr(0)}, "-expect=1", "-secret=of another")
+	wrong := d.start(1, []string{d.addr(0)}, "-expect=1", "-secret=the secret of another network")
 	wrong.staysOffline("secret", d.net.Addr(0))
 	wrong.stop()
-	right := d.start(1, []string{d.addr(0)}, "-secret=of the network")
+	right := d.start(1, []string{d.addr(0)}, "-secret=the secret of the network")
 	right.awaitVoters(2)
 }
 
@@ -206,11 +206,11 @@ func TestRestartWithWrongSecret(t *testing.T) {
 	start := func(host int, secret string) *service {
 		return d.start(host, both, d.disk(host), "-expect=2", "-secret="+secret)
 	}
-	first, second := start(0, "right"), start(1, "right")
+	first, second := start(0, "the secret of the network"), start(1, "the secret of the network")
 	first.awaitVoters(2)
 	second.awaitVoters(2)
 	second.stop()
-	second = start(1, "wrong")
+	second = start(1, "the secret of another network")
 	for _, s := range []*service{first, second} {
 		v := s.await("reports the wrong secret", func(v view) bool {
 			return !v.Online && strings.HasPrefix(v.Reason, "1 peer of this network is rejected: another network secret")
@@ -220,5 +220,5 @@ func TestRestartWithWrongSecret(t *testing.T) {
 		}
 	}
 	second.stop()
-	start(1, "right").awaitVoters(2)
+	start(1, "the secret of the network").awaitVoters(2)
 }

@@ -46,7 +46,7 @@ func TestPages(t *testing.T) {
 		steps := parseSteps(string(must(os.ReadFile(filepath.Join(build.Root(), "README.md")))))
 		last := &steps[len(steps)-1] // It runs until it is interrupted.
 		last.command, last.output = "grep -m1 -x 'home 2' <("+last.command+" 2>>.log </dev/null)", []string{"home 2"}
-		runSteps(t, bin, steps, nil)
+		runSteps(t, bin, append(steps, step{host: 0, command: "mosaik status my-network", output: []string{"..."}}), nil)
 	})
 	for _, page := range pages {
 		text, err := os.ReadFile(page)

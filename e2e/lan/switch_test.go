@@ -48,13 +48,13 @@ func assertFast(t *testing.T, limit time.Duration, run func() time.Duration) {
 func TestSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 4)
-	before := start(t, s, 0, nodeSpec{Network: "secrets", Secret: "the old one"})
-	after := start(t, s, 1, nodeSpec{Network: "secrets", Secret: "the new one"})
+	before := start(t, s, 0, nodeSpec{Network: "secrets", Secret: "the old secret of the LAN"})
+	after := start(t, s, 1, nodeSpec{Network: "secrets", Secret: "the new secret of the LAN"})
 	open := start(t, s, 2, nodeSpec{Network: "secrets"})
 	for _, n := range []*node{before, after, open} {
 		n.ready()
 	}
-	between := start(t, s, 3, nodeSpec{Network: "secrets", Secret: "the new one", Former: "the old one"})
+	between := start(t, s, 3, nodeSpec{Network: "secrets", Secret: "the new secret of the LAN", Former: "the old secret of the LAN"})
 	between.await(20*time.Second, "the nodes with either secret are found", reaches(2))
 	before.await(20*time.Second, "the node with the former secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
 	after.await(20*time.Second, "the node with the current secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
@@ -68,8 +68,8 @@ func TestFirstSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
 	start(t, s, 0, nodeSpec{Network: "first secret"}).ready()
-	start(t, s, 1, nodeSpec{Network: "first secret", Secret: "the first one"}).ready()
-	between := start(t, s, 2, nodeSpec{Network: "first secret", Secret: "the first one", Optional: true})
+	start(t, s, 1, nodeSpec{Network: "first secret", Secret: "the first secret of the LAN"}).ready()
+	between := start(t, s, 2, nodeSpec{Network: "first secret", Secret: "the first secret of the LAN", Optional: true})
 	between.await(20*time.Second, "both nodes are found", reaches(2))
 }
 

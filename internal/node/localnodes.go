@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -21,10 +22,12 @@ type LocalNode struct {
 var errOtherSecret = errors.New("this user's nodes on this host reject the network secret: set $MOSAIK_SECRET to the secret " +
 	"of the service, or unset it if the service has none")
 
-// LocalNodes queries the nodes in the same-host registry. It fails if none responds and one has another network secret.
+// LocalNodes queries the nodes in the same-host registry. It fails if none responds, and the network secret is the cause
+// for one of them.
 func (n *Node) LocalNodes(ctx context.Context, statusOf func(context.Context, id.PeerID) (status.Node, error)) (nodes []LocalNode, err error) {
 	queried := make(map[id.PeerID]bool)
-	responded, otherSecret := false, false
+	responded := false
+	var secretErr error
 	for _, dir := range local.Dirs() {
 		r, err := local.Open(dir, n.Network, n.ID())
 		if err != nil {
@@ -47,15 +50,35 @@ func (n *Node) LocalNodes(ctx context.Context, statusOf func(context.Context, id
 			if ctx.Err() != nil {
 				return nil, context.Cause(ctx)
 			}
-			responded, otherSecret = responded || err == nil, otherSecret || link.CodeOf(err) == link.CodeBadProof
-			if err != nil {
+			switch cause := secretProblem(err); {
+			case err == nil:
+				responded = true
+			case cause != nil:
+				secretErr = fmt.Errorf("cannot connect to node %s: %w", f.Addr.ID.Short(), cause)
+				err = secretErr
+			default:
 				err = fmt.Errorf("node %s does not respond: %w", f.Addr.ID.Short(), err)
 			}
 			nodes = append(nodes, LocalNode{f.Addr.ID, st.Groups, err})
 		}
 	}
-	if !responded && (otherSecret || len(n.Disc.Status().Strangers) > 0) {
+	switch {
+	case responded:
+	case secretErr != nil:
+		return nil, secretErr
+	case len(n.Disc.Status().Strangers) > 0:
 		return nil, errOtherSecret
 	}
 	return nodes, nil
+}
+
+// secretProblem returns the cause and its remedy if a connection has failed because of the network secret, and nil otherwise.
+func secretProblem(err error) error {
+	if cause, ok := errors.AsType[*transport.SecretError](err); ok {
+		return cause
+	}
+	if link.CodeOf(err) == link.CodeBadProof {
+		return errOtherSecret
+	}
+	return nil
 }

@@ -80,7 +80,7 @@ type Config struct {
 
 	FormerSecrets []string // also accepted from peers during a secret rotation
 	OpenNetwork   bool     // the node may reach other hosts without a secret
-	LoopbackOnly  bool     // the node has neither a secret nor that permission
+	LoopbackOnly  bool     // the node's secret is too short, or it has neither a secret nor that permission
 	SpansHosts    bool     // the node may have peers on other hosts, which the same-host registry does not list
 
 	WithoutRelaying    bool // do not relay connections for other peers

@@ -84,6 +84,9 @@ func StatusFailure(err error, timeout time.Duration) reason.Reason {
 	if full, ok := errors.AsType[*transport.RelayFullError](err); ok {
 		return reason.New(status.CodeUnreachable, full.Error())
 	}
+	if cause, ok := errors.AsType[*transport.SecretError](err); ok {
+		return reason.New(status.CodeSecretMismatch, cause.Error())
+	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), link.CodeOf(err) == link.CodeTimeout:
 		return reason.New(status.CodeUnreachable, "timed out after "+humanize.Duration(timeout))

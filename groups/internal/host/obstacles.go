@@ -156,8 +156,13 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, unreac
 	})
 	for _, n := range local {
 		isRejected := func(r bond.PeerRejection) bool { return r.Peer == n.Peer && r.Permanent() }
-		if l.bonds[n.Peer] == nil && !slices.ContainsFunc(l.Rejections(), isRejected) {
-			explained[n.Peer] = true
+		if l.bonds[n.Peer] != nil || slices.ContainsFunc(l.Rejections(), isRejected) {
+			continue
+		}
+		explained[n.Peer] = true
+		if err := l.svc.node.Agent.NotDialed(n.Peer); err != nil {
+			add(bootstrap.Holder, status.CodeSecretMismatch, "member %s runs on this host as process %d, but %v", disc.Describe(n.Peer), n.PID, err)
+		} else {
 			add(bootstrap.Holder, "", "member %s cannot be reached, but its process %d is running on this host; resume or terminate it",
 				disc.Describe(n.Peer), n.PID)
 		}

@@ -285,7 +285,7 @@ func (g *Group) notes(s *State) reason.List {
 	return notes
 }
 
-// discoveryNote reports that another node uses this node's key, or that peers have a different network secret.
+// discoveryNote reports that another node uses this node's key, or that the network secret keeps peers away.
 func (s *Service) discoveryNote() reason.Reason {
 	r := reason.New(status.CodeSecretMismatch, s.secretMismatchNote())
 	if !r.IsZero() && s.node.Agent.HasDuplicate() {
@@ -357,7 +357,9 @@ func (s *Service) separationCauses(missing []core.Missing) (out reason.List) {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
 	}
 	mismatches, unanswered := s.missingPeers()
-	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(mismatches, func(x agent.Mismatch) bool { return x.Release == "" && isMissing(x.Peer) }) {
+	otherSecret := slices.ContainsFunc(mismatches, func(x agent.Mismatch) bool { return x.Release == "" && isMissing(x.Peer) })
+	lacksSecret := slices.ContainsFunc(missing, func(m core.Missing) bool { return s.node.Agent.NotDialed(m.Peer) != nil })
+	if s.node.Agent.HasDuplicate() || otherSecret || lacksSecret {
 		r := s.discoveryNote()
 		out.Add(r.Code, r.Text)
 	}

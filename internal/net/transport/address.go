@@ -84,9 +84,6 @@ func SplitAdvertised(text string) (host string, port int, err error) {
 // no zone.
 func LinkLocal(ip netip.Addr) bool { return ip.Is6() && ip.IsLinkLocalUnicast() }
 
-// ErrNeedsSecret reports an address that a host with [Config.LoopbackOnly] does not dial.
-var ErrNeedsSecret = errors.New("a node without a secret does not dial other hosts: set MOSAIK_SECRET, or MOSAIK_OPEN=on for an open network")
-
 // IsLoopback reports whether a multiaddr, or a host with an optional port, names a loopback address or localhost. It does
 // not resolve other DNS names, whose addresses can change. A relayed address leads to any host, so it does not count.
 func IsLoopback(addr string) bool {

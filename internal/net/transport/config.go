@@ -24,7 +24,8 @@ type Config struct {
 	Listen      []string // multiaddrs or host:port pairs; empty means the default for Reach
 	Secret      string   // if not empty, peers must prove that they know it
 
-	// LoopbackOnly stops the host from dialing other hosts, whose addresses it may learn from peers or remember.
+	// LoopbackOnly stops the host from dialing other hosts, whose addresses it may learn from peers or remember. Such a
+	// dial fails with a [SecretError].
 	LoopbackOnly bool
 
 	// FormerSecrets lists up to MaxFormerSecrets secrets that are also accepted during a secret rotation. If it

@@ -255,7 +255,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeSecretMismatch: {
-		Action: "Set the same MOSAIK_SECRET on all nodes, or on none.",
+		Action: "Set the same MOSAIK_SECRET for all nodes and commands. To add or change the secret of a running network, " +
+			"see docs/operate/secret-rotation.md.",
 	},
 	status.CodeGroupSecretMismatch: {
 		Action: "Give all members the same group secret. To change it, first restart all nodes with both the old and the " +

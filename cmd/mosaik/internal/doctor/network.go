@@ -23,7 +23,6 @@ import (
 const (
 	requestTimeout = 8 * time.Second // for one dial or request, including the DNS lookup
 	maxClockSkew   = 30 * time.Second
-	minSecretLen   = 16 // characters; a shorter secret can be guessed from a recorded handshake
 )
 
 // checkNetwork checks the nodes of the network, and whether this node can connect to them.
@@ -162,18 +161,26 @@ func (chk *checker) checkAdmission() (out []Result) {
 			out = append(out, Result{Problem, "admission", c.Problem(), remedy(c.ProblemCode())})
 		}
 	}
+	secretNote := slices.Index(s.NoteCodes(), status.CodeSecretMismatch)
 	switch secret := chk.nodeConfig.Secret; {
+	case secret == "" && len(s.Strangers) > 0:
+		out = append(out, Result{Problem, "secret", "there is none, but other nodes of this network have one", remedy(status.CodeSecretMismatch)})
 	case len(s.Strangers) > 0 && len(out) == 0:
 		out = append(out, Result{Problem, "secret", "it differs from the secret of " + humanize.Count(len(s.Strangers), "node") + " of this network",
 			remedy(status.CodeSecretMismatch)})
+	case len(s.Strangers) == 0 && secretNote >= 0: // This node does not dial the nodes that it has found.
+		out = append(out, Result{Problem, "secret", s.Notes()[secretNote], remedy(status.CodeSecretMismatch)})
 	case secret == "":
 		out = append(out, Result{OK, "secret", "there is none: every program that knows the name and reaches a node can join", ""})
 	case transport.SecretOptional(chk.nodeConfig.FormerSecrets):
 		out = append(out, Result{Warning, "secret", "it is optional: every program that knows the name and reaches a node can join",
 			"When all nodes have the secret, restart them without " + mosaik.SecretOptionalEnv + "."})
-	case len(secret) < minSecretLen:
-		out = append(out, Result{Warning, "secret", fmt.Sprintf("it has %d characters, and could be guessed", len(secret)),
+	case transport.IsShortSecret(secret):
+		out = append(out, Result{Warning, "secret", fmt.Sprintf("it has %s, so it could be guessed, and works only on this host", humanize.Count(transport.SecretLen(secret), "character")),
 			"Use a random secret (openssl rand -hex 32). MOSAIK_FORMER_SECRET lets you change it while the network runs."})
+	case slices.ContainsFunc(chk.nodeConfig.FormerSecrets, transport.IsShortSecret):
+		out = append(out, Result{Warning, "secret", "the former secret is short, so it could be guessed",
+			"When all nodes have the new secret, restart them without " + mosaik.FormerSecretEnv + "."})
 	default:
 		out = append(out, Result{OK, "secret", "it is long enough", ""})
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -76,6 +77,9 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	}
 	defer net.Close()
 	n := node.Of(net)
+	if transport.IsShortSecret(n.Secret) { // The lookup would give other hosts a hash of the secret.
+		return &transport.SecretError{Short: true}
+	}
 	found, err := dht.Inspect(ctx, dht.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
 	if err != nil {
 		return err

@@ -189,7 +189,9 @@ func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own s
 			if err != nil {
 				failure := node.StatusFailure(err, timeout)
 				p.Problem, p.ProblemCode = failure.Text, failure.Code
-				if closed, ok := errors.AsType[*link.CloseError](err); !ok || !closed.Remote { // The network may be the cause.
+				closed, ok := errors.AsType[*link.CloseError](err)
+				causeIsKnown := ok && closed.Remote || failure.Code == status.CodeSecretMismatch
+				if !causeIsKnown {
 					p.Problem = probe(ctx, net, p, p.Problem)
 				}
 				return

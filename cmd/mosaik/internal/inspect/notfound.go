@@ -3,6 +3,7 @@ package inspect
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // NotFound returns the error for a node that has found no peer within wait. The error lists the known causes, where the
@@ -20,14 +22,20 @@ import (
 func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
 	text := fmt.Sprintf("no node of network %q was found within %s", n.NetworkName, humanize.Duration(wait))
-	notes := net.Status().Notes
+	own := net.Status()
+	notes := own.Notes
 	if pending := n.Agent.FirstRoundPending(); pending != "" && len(notes) == 0 {
 		notes = []string{"discovery is still waiting for " + pending}
 	}
 	if len(notes) > 0 {
 		text += ":\n" + strings.TrimSuffix(wrap("  ", notes), "\n")
 	}
-	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", searchHints(n.NetworkName, n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)), "\n"))
+	hints := searchHints(n.NetworkName, n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)
+	// The search has succeeded, so hints about the name and the reach would mislead.
+	if n.Secret == "" && slices.Contains(own.NoteCodes, status.CodeSecretMismatch) {
+		hints = []string{"This command has no network secret. Give it with --secret or $" + mosaik.SecretEnv + "."}
+	}
+	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", hints), "\n"))
 }
 
 // searchHints returns what to check when no node is found. mdns is true if Multicast DNS is enabled, and hasContacts is true

@@ -216,7 +216,7 @@ func (h *host) setDialAddrs(peerID id.PeerID) error {
 	for _, addr := range known {
 		a, err := parseDialAddr(addr)
 		if err == nil && h.cfg.LoopbackOnly && !transport.IsLoopback(addr) {
-			err = transport.ErrNeedsSecret
+			err = &transport.SecretError{Short: transport.IsShortSecret(h.cfg.Secret)}
 		}
 		if err == nil {
 			addrs = append(addrs, maskLinkLocal(a))
