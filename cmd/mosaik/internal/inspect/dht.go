@@ -77,7 +77,7 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	}
 	defer net.Close()
 	n := node.Of(net)
-	if transport.IsShortSecret(n.Secret) { // The lookup would give other hosts a hash of the secret.
+	if transport.IsShortSecret(n.Secret) { // The node would dial none of the entries.
 		return &transport.SecretError{Short: true}
 	}
 	found, err := dht.Inspect(ctx, dht.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
