@@ -355,7 +355,8 @@ func WithoutPortMapping() Option {
 }
 
 // WithoutRegistry disables the same-host registry. The node neither announces itself there nor looks there for other
-// processes on this host. To move the registry instead, set discovery.Config.RegistryDir or the environment variable
+// processes on this host. On one host, its locks and maps in memory then cannot wait for the leases that they granted
+// before a restart. To move the registry instead, set discovery.Config.RegistryDir or the environment variable
 // MOSAIK_REGISTRY.
 func WithoutRegistry() Option {
 	return func(c *node.Config) error {

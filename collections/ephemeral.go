@@ -11,7 +11,8 @@ import (
 //
 // Use [Map.UpdateEphemeral] to change the value. Any other write that replaces or deletes the entry ends the lease, even if the owner
 // makes it. [Lease.Done] is closed before another PutEphemeral of the key succeeds. After a delete, PutEphemeral therefore waits until
-// the previous owner has noticed, or until that lease has expired.
+// the previous owner has noticed, or until that lease has expired. It also waits during the grace period of a map that may have
+// forgotten an owner, under the same conditions as a [Lock].
 //
 // After [ErrOutcomeUnknown], the entry may exist, but it is never renewed and is released in the background. The encoded key is
 // limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency

@@ -27,9 +27,10 @@ const defaultLeaseTime = 10 * time.Second
 // protected resource, and make the resource reject tokens below the highest token it has seen (Kleppmann, "How to do
 // distributed locking", 2016).
 //
-// Beyond one host, a lock has a grace period after it may have forgotten a holder: when it is bootstrapped in memory, as after a
-// restart of all its members, and after a recovery that may have lost commands. It then grants nothing for the [LeaseTime], and
-// all calls that acquire it wait.
+// A lock has a grace period after it may have forgotten a holder: when it is bootstrapped in memory, as after a restart
+// of all its members, and after a recovery that may have lost commands. All calls that acquire it then wait. Beyond one
+// host, the period lasts for the [LeaseTime]. On one host, it lasts until the leases that earlier members have recorded
+// in the same-host registry have expired, so a first lock is granted at once.
 //
 // Each Lock is a Raft group. For many locks, use a [KeyedLock].
 //
@@ -38,7 +39,7 @@ type Lock struct{ lockHandle }
 
 // LeaseTime sets how long a [Lock], a key of a [KeyedLock], a [Cursor] or an entry from [Map.PutEphemeral] stays held after its
 // holder's last renewal. The default is 10 s, and the minimum is 100 ms. Nodes may use different values, but the
-// members of a lock in memory should have the longest of them, because it determines the grace period; see [Lock].
+// members of a lock or a map in memory should have the longest of them, because it determines the grace period; see [Lock].
 //
 // A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d, 1 s or eight round

@@ -86,6 +86,14 @@ func (n *runningNodes) get(since time.Time) ([]local.Entry, error) {
 // UsesRegistry implements [agent.Agent].
 func (na nodeAgent) UsesRegistry() bool { return na.registry != nil && len(na.registry.regs) > 0 }
 
+// Leases implements [agent.Agent].
+func (na nodeAgent) Leases(group id.ID) *local.Leases {
+	if !na.UsesRegistry() {
+		return nil
+	}
+	return local.LeasesOf(na.registry.regs, group)
+}
+
 // LocalMembers implements [agent.Agent].
 func (na nodeAgent) LocalMembers(group id.ID, since time.Time) ([]agent.LocalNode, error) {
 	if !na.UsesRegistry() {

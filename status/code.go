@@ -97,7 +97,7 @@ const (
 	CodeStateMachineSlow Code = "state-machine-slow"
 	// CodeOverloaded means that this node has rejected calls in the last minute, because they could not meet their deadlines.
 	CodeOverloaded Code = "overloaded"
-	// CodeLockGracePeriod means that a lock grants nothing for one lease time, because it may have forgotten a holder.
+	// CodeLockGracePeriod means that a lock or a map grants no lease for one lease time, because it may have forgotten a holder.
 	CodeLockGracePeriod Code = "lock-grace-period"
 	// CodeMemberLagging means that this member is online but not ready, because it stays seconds behind its peers.
 	CodeMemberLagging Code = "member-lagging"

@@ -44,8 +44,9 @@ func register(ctx context.Context, r *registry, key, addr string) error {
 	}
 }
 
-// gracePeriod is how long instances have to register again after an outage of the servers.
-const gracePeriod = 10 * time.Second
+// gracePeriod is how long instances have to register again after an outage of the servers. Servers that have restarted in
+// memory first wait for the leases that they have forgotten, which takes up to 32 s with "mosaik node".
+const gracePeriod = 45 * time.Second
 
 // discover calls update with all addresses by key, at the start and after each change. update must not modify the map.
 // It must return quickly, because discover cannot notice an outage meanwhile.

@@ -130,8 +130,8 @@ func (e *entries) encode(ctx context.Context, key, value any, lease time.Duratio
 	return put, err
 }
 
-// create creates an entry once its key is not reserved, and stores the fencing token in the credential. It calls sending before
-// each attempt.
+// create creates an entry once the grace period has ended and its key is not reserved, and stores the fencing token in the credential.
+// It calls sending before each attempt.
 func (e *entries) create(ctx context.Context, put replica.Op, credential *leasing.Credential, owner uint64, identity *replica.Identity, sending func()) (*exchange.Reply, error) {
 	c := e.coll
 	if err := c.Backend.Strong(ctx); err != nil { // the wait for a quorum must not use up the lease
@@ -142,6 +142,12 @@ func (e *entries) create(ctx context.Context, put replica.Op, credential *leasin
 		cmd.Identity = identity
 		sending()
 		res, _, err := c.Apply(ctx, cmd)
+		if errors.Is(err, fault.ErrGracePeriod) {
+			if err := c.AwaitGrace(ctx, err); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if err != nil || res.Problem != replica.MustWait {
 			credential.Number = res.Token
 			c.Local.ObserveToken(res.Token)

@@ -62,7 +62,8 @@ var ErrDroppedByMerge = fmt.Errorf("%w: a merge of two histories has dropped the
 // ErrBatchRejected makes a client send the commands of a batch separately.
 var ErrBatchRejected = errors.New("the commands must be sent separately")
 
-// ErrGracePeriod reports that a lock grants nothing yet, because it may have forgotten a holder. The caller repeats its command.
+// ErrGracePeriod reports that a lock or a map grants no lease yet, because it may have forgotten a holder. The caller repeats its
+// command.
 var ErrGracePeriod = errors.New("the lock is in its grace period")
 
 // GracePeriod is an [ErrGracePeriod] with an explanation. It also matches groups.ErrOverloaded, after which a client that does not

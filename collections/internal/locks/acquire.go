@@ -127,7 +127,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		case err != nil:
 			responseLost = responseLost || errors.Is(err, groups.ErrOutcomeUnknown)
 			if errors.Is(err, fault.ErrGracePeriod) {
-				if err = l.awaitGrace(ctx, err); err == nil {
+				if err = l.AwaitGrace(ctx, err); err == nil {
 					continue
 				}
 			} else if shouldRetry(err) {

@@ -210,6 +210,14 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 	return credential.Token(), nil
 }
 
+// awaitGrace is AwaitGrace for a context that does not end when the lock starts closing.
+func (l *lock) awaitGrace(ctx context.Context, rejection error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.acquireCtx, func() { cancel(groups.ErrClosed) })()
+	return l.AwaitGrace(ctx, rejection)
+}
+
 // awaitGrant repeats a command with a Grant whenever it is its turn, until it succeeds or waiting is done.
 func (l *lock) awaitGrant(ctx, waiting context.Context, w *waiter, cmd *replica.Command) (*exchange.Reply, error) {
 	call := engine.QueuedTurn{Turn: cmd.Turn, Key: cmd.Do[0].Key, KeepGrant: true}

@@ -30,9 +30,11 @@ type instance struct {
 	observer atomic.Bool
 	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
-	// hasGrace is set for a lock beyond one host; see gracePeriod.
-	hasGrace bool
-	// grace is the period of the local replica's history. It is nil while that is unknown, and unless hasGrace is set.
+	// spansHosts is set for a lock or a map beyond one host.
+	spansHosts bool
+	// recorder is nil except for a lock or a map on a node with the same-host registry.
+	recorder *leaseRecorder
+	// grace is the period of the local replica's history. It is nil while that is unknown, and unless hasGrace is true.
 	grace atomic.Pointer[gracePeriod]
 	// leaseTime is the longest LeaseTime with which a handle was opened, in nanoseconds. Writes require mu.
 	leaseTime atomic.Int64
@@ -83,6 +85,9 @@ type instance struct {
 	handleTypes atomic.Pointer[[]*indexedTypes]
 	open        map[*member]struct{}
 }
+
+// hasGrace reports whether the collection has grace periods; see gracePeriod.
+func (i *instance) hasGrace() bool { return i.spansHosts || i.recorder != nil }
 
 // typesOrNil dereferences a value of instance.handleTypes.
 func typesOrNil(p *[]*indexedTypes) []*indexedTypes {

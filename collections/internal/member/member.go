@@ -72,7 +72,12 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	}
 	own.observer.Store(!votes)
 	own.neverVotes = votes && groups.PreferenceOf(o.Groups...) == groups.Observer
-	own.hasGrace = k.IsLock() && node.Of(net).SpansHosts
+	if hasLeases := k.IsLock() || k == engine.KindMap; hasLeases {
+		own.spansHosts = node.Of(net).SpansHosts
+		if node.Of(net).Agent.UsesRegistry() {
+			own.recorder = new(leaseRecorder)
+		}
+	}
 	own.memory.log, own.memory.budget = logger, node.Of(net).Memory
 	own.skippedJobs.Logger = t.Skipped.Logger
 	if k == engine.KindLog {
@@ -99,7 +104,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		_ = c.group.Close()
 		return nil, c.Local.OpenError(err)
 	}
-	c.service.register(c.instance, c.group.ID())
+	c.service.register(c.instance, c.group.ID(), node.Of(net).Agent)
 	c.Hooks, c.IsReplica = &c.service.ShutdownHooks, true
 	if p := groups.PreferenceOf(o.Groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report

@@ -57,7 +57,7 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 		return res, err
 	}
 	defer c.instance.usage.release(reserved)
-	if c.instance.hasGrace {
+	if c.instance.hasGrace() {
 		res, err = c.proposeAfterGrace(ctx, p)
 	} else {
 		res, err = c.sendProposal(ctx, p)

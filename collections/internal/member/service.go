@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
 	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -55,11 +56,12 @@ func serviceOf(net *mosaik.Network) (*nodeService, error) {
 	})
 }
 
-// register adds a collection with an open handle to the node's status and metrics.
-func (s *nodeService) register(i *instance, group id.ID) {
+// register adds a collection with an open handle to the node's status and metrics, and starts recording its leases.
+func (s *nodeService) register(i *instance, group id.ID, a agent.Agent) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	s.groups[group] = i
+	i.recorder.start(a.Leases(group))
 	key := metric.Key{Name: metric.Label(i.Kind.Name+" "+i.Name, group), ID: group.Short()}
 	if s.aggregate && i.Kind != engine.KindQueue && i.Kind != engine.KindLog {
 		key = metric.Key{Name: i.Kind.Name, ID: metric.AllID}
@@ -67,8 +69,7 @@ func (s *nodeService) register(i *instance, group id.ID) {
 	s.metrics.Add(key, i)
 }
 
-// unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
-// meantime.
+// unregister undoes register, unless another handle has been opened in the meantime.
 func (s *nodeService) unregister(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
@@ -79,6 +80,7 @@ func (s *nodeService) unregister(i *instance, group id.ID) {
 		delete(s.groups, group)
 	}
 	s.metrics.Remove(i)
+	i.recorder.stop(i.grace.Load())
 }
 
 // Close implements node.Service. The node's clients release their locks and jobs first, because they may use its replicas.
@@ -96,7 +98,10 @@ func (s *nodeService) Close(ctx context.Context) error {
 	closing.Wait()
 	s.groupsMu.Lock()
 	for _, i := range s.groups {
-		closing.Go(i.stopServing)
+		closing.Go(func() {
+			i.stopServing()
+			i.recorder.stop(i.grace.Load())
+		})
 	}
 	s.groupsMu.Unlock()
 	closing.Wait()
@@ -104,7 +109,13 @@ func (s *nodeService) Close(ctx context.Context) error {
 }
 
 // Kill implements node.Service.
-func (*nodeService) Kill() {}
+func (s *nodeService) Kill() {
+	s.groupsMu.Lock()
+	defer s.groupsMu.Unlock()
+	for _, i := range s.groups {
+		i.recorder.stop(nil)
+	}
+}
 
 // Describe implements node.Service. It marks the groups that are collections.
 func (s *nodeService) Describe(n *status.Node) {

@@ -28,9 +28,10 @@ type stateMachine struct {
 
 	effects effectLog
 
-	// grace is nil unless instance.hasGrace is set and the history is known. lease is tracked only then.
-	grace *gracePeriod
-	lease leaseInUse
+	// grace is nil unless instance.hasGrace is true and the history is known. graceStarted and lease are tracked only then.
+	grace        *gracePeriod
+	graceStarted bool
+	lease        leaseInUse
 
 	// obsolete counts the bytes that commands have replaced or removed, under a memory limit.
 	obsolete atomic.Int64
@@ -131,7 +132,7 @@ func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	}
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
-	if m.instance.hasGrace {
+	if m.instance.hasGrace() {
 		m.continueGrace(history, from)
 	}
 	m.instance.parked.follow(m)

@@ -90,7 +90,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	s.AddNote(blockedNote(int(c.instance.blockingDeadLetters.Get())))
 	s.AddNote(c.instance.skippedJobs.Note())
 	if s.Online {
-		s.AddNote(c.graceNote(0))
+		s.AddNote(c.graceNote())
 	}
 	return s
 }

@@ -81,8 +81,8 @@ type Command struct {
 	Do []Op
 
 	// History additionally requires that a command with Since is in the log of this history; see [History.Of]. Zero
-	// means no condition. It requires V3. A replica must ignore it without Since, because members use it in a Grant to
-	// tell each other when the lock's grace period has started.
+	// means no condition. It requires V3. A replica must ignore it without Since, because members use it in a Grant or a
+	// PutEphemeral to tell each other when the grace period has started.
 	History uint64
 
 	// Turn is the caller's position in the wait queue. Lower turns go first; see [NewTurn]. Zero means that the command

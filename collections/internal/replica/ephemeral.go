@@ -49,6 +49,11 @@ func ExtendEntryOp(key string, proof [ProofSize]byte, token uint64, lease time.D
 	return Op{Act: ExtendEntry, Key: Text(key), To: Text(proof[:]), With: token, TTL: int64(lease)}
 }
 
+// UndoPutEphemeralOp returns the ExtendEntryOp that releases the lease that a PutEphemeralOp has obtained.
+func UndoPutEphemeralOp(put Op, token uint64) Op {
+	return Op{Act: ExtendEntry, Key: put.Key, To: put.To, With: token}
+}
+
 // UpdateEntryOp returns an operation that replaces the value of an ephemeral row, and leaves its lease unchanged. The problem is
 // CheckFailed unless the lease with the proof and the fencing token is valid.
 func UpdateEntryOp(key string, value Text, proof [ProofSize]byte, token uint64) Op {

@@ -20,15 +20,15 @@ type Kind struct {
 
 // The kinds. The clients of Maps are of type *[MapClient], the clients of Sets are of type *[SetClient], and so on.
 var (
-	Maps       = &Kind{Name: "map", Client: clientOpenerOf(collections.NewMapClient[text, text]), Replica: openerOf(collections.NewMap[text, text])}
+	Maps       = &Kind{Name: "map", Client: clientOpenerOf(collections.NewMapClient[text, text]), Replica: outwaitingHTTP(openerOf(collections.NewMap[text, text]))}
 	Sets       = &Kind{Name: "set", Client: clientOpenerOf(collections.NewSetClient[text]), Replica: openerOf(collections.NewSet[text])}
 	Vecs       = &Kind{Name: "vec", HasBound: true, Client: clientOpenerOf(collections.NewVecClient[text]), Replica: openerOf(collections.NewVec[text])}
 	Cells      = &Kind{Name: "cell", Client: clientOpenerOf(collections.NewCellClient[text]), Replica: openerOf(collections.NewCell[text])}
 	Onces      = &Kind{Name: "once", Client: clientOpenerOf(collections.NewOnceClient[text]), Replica: openerOf(collections.NewOnce[text])}
 	Queues     = &Kind{Name: "queue", HasBound: true, Client: clientOpenerOf(collections.NewPriorityQueueClient[text, text, text]), Replica: openerOf(collections.NewPriorityQueue[text, text, text])}
 	Logs       = &Kind{Name: "log", Client: clientOpenerOf(collections.NewLogClient[text]), Replica: openerOf(collections.NewLog[text])}
-	Locks      = &Kind{Name: "lock", IsLock: true, Client: clientOpenerOf(collections.NewLockClient), Replica: observing(openerOf(collections.NewLock))}
-	KeyedLocks = &Kind{Name: "keyedlock", IsLock: true, Client: clientOpenerOf(collections.NewKeyedLockClient), Replica: observing(openerOf(collections.NewKeyedLock))}
+	Locks      = &Kind{Name: "lock", IsLock: true, Client: clientOpenerOf(collections.NewLockClient), Replica: outwaitingHTTP(observing(openerOf(collections.NewLock)))}
+	KeyedLocks = &Kind{Name: "keyedlock", IsLock: true, Client: clientOpenerOf(collections.NewKeyedLockClient), Replica: outwaitingHTTP(observing(openerOf(collections.NewKeyedLock)))}
 
 	kinds = []*Kind{Maps, Sets, Vecs, Cells, Onces, Queues, Logs, Locks, KeyedLocks}
 )
@@ -60,11 +60,17 @@ const (
 	LeaseMargin = 2 * time.Second
 )
 
-// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are. Their lease time makes the
-// lock outwait a forgotten HTTP client, even if the next caller has a shorter lease.
+// outwaitingHTTP gives replicas the lease time of an HTTP request, so that their grace period outlasts a forgotten HTTP client even if
+// the next caller has a shorter lease.
+func outwaitingHTTP(open Opener) Opener {
+	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
+		return open(net, name, append([]collections.Option{collections.LeaseTime(DefaultLease + LeaseMargin)}, opts...)...)
+	}
+}
+
+// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are.
 func observing(open Opener) Opener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
-		opts = append([]collections.Option{collections.LeaseTime(DefaultLease + LeaseMargin)}, opts...)
 		if !bridge.Collections.NeedsReplica(opts) {
 			opts = append([]collections.Option{collections.Observer()}, opts...)
 		}

@@ -212,7 +212,7 @@ var advice = map[status.Code]Advice{
 		Action: "Reduce the rate of calls, or spread them over more groups or lock keys.",
 	},
 	status.CodeLockGracePeriod: {
-		Action: "Wait for the time that the note gives. Keep the lock on disk to avoid this wait after a restart.",
+		Action: "Wait for the time that the note gives. Keep the collection on disk to avoid this wait after a restart.",
 	},
 	status.CodeMembersOutdated: {
 		Action: "Restart the nodes that the reason names with the new program.",

@@ -86,7 +86,8 @@ func scanRegistry(n *mosaik.Network) (sameNetwork, otherNetwork bool) {
 		for _, network := range networks {
 			dir := filepath.Join(base, network.Name())
 			entries, _ := os.ReadDir(dir)
-			otherNetwork = otherNetwork || len(entries) > 0 && dir != own.Path()
+			hasNodes := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !e.IsDir() }) // lease records outlive the nodes
+			otherNetwork = otherNetwork || hasNodes && dir != own.Path()
 		}
 	}
 	return sameNetwork, otherNetwork

@@ -4,7 +4,7 @@
 //
 //	<base>/<hash of the network id>/<peer id>
 //
-// [Dirs] returns the default base directories.
+// [Dirs] returns the default base directories. The directory of a network also holds the [LeaseRecord] files of its groups.
 //
 // A node writes its own file before it reads the others, so if two nodes start simultaneously, at least one sees the
 // other. A file is only a hint: the node at the listed addresses must still prove its identity to the transport. A

@@ -2,31 +2,33 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
-	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
-// A lock may have forgotten a holder when its history is bootstrapped or restored, and after a lossy fork. Beyond one host, that
-// holder may be partitioned and still trust its lease, so the lock grants nothing during a grace period of one lease time.
+// A lock or a map may have forgotten the holder of a lease when its history is bootstrapped or restored, and after a lossy fork. That
+// holder may still trust its lease, so the collection grants no lease during a grace period. Beyond one host, the period lasts for one
+// lease time. On one host, it lasts for as long as the registry has an unexpired record of another history; see leaseRecorder.
 //
 // The period starts with the first command after the loss, and is measured in the group's time. It is therefore the same for a
-// member that joins later, and wall clocks do not affect it. The proposing member enforces it, so the log replays in the same way
-// on all releases.
+// member that joins later. The proposing member enforces it, so the log replays in the same way on all releases.
 //
 // A lossless fork keeps all holders. A merge starts no period, because its histories have not excluded each other's holders.
 
-// gracePeriod describes the latest loss in the lineage of a lock's history. It is safe for concurrent use.
+// gracePeriod describes the latest loss in the lineage of a collection's history. It is safe for concurrent use.
 type gracePeriod struct {
 	// id identifies the history that began with the loss.
 	id uint64
@@ -34,6 +36,11 @@ type gracePeriod struct {
 	inherited uint64
 	// forked is set if the loss is a fork.
 	forked bool
+	// requested is set once a grant has had to wait.
+	requested atomic.Bool
+	// forgotten holds the unexpired records of other histories. It is nil until the registry has been read.
+	forgotten atomic.Pointer[[]local.LeaseRecord]
+	leases    recordedLeases
 
 	mu sync.Mutex // guards the following fields
 	// start is the earliest known time after the loss, in Unix nanoseconds. It is zero until a command has followed the loss.
@@ -105,7 +112,9 @@ func (m *stateMachine) continueGrace(history string, lineage []groups.Ancestor) 
 	}
 	switch applied := m.data.Applied(); {
 	case applied.Version <= g.inherited:
-		if g.inherited > 0 { // after a bootstrap, the declaration of the types is the first command
+		usesLeases := m.kind.IsLock() || m.data.Token() != 0
+		// After a bootstrap, the declaration of the types is the first command. On one host, the records expire without a command.
+		if g.inherited > 0 && usesLeases && m.instance.spansHosts {
 			m.instance.startGraceInBackground()
 		}
 	case g.inherited == 0:
@@ -113,7 +122,8 @@ func (m *stateMachine) continueGrace(history string, lineage []groups.Ancestor) 
 	default:
 		g.startBy(applied.Time, 0)
 	}
-	m.grace = g
+	m.grace, m.graceStarted = g, false
+	m.instance.recorder.observe(g, m)
 	m.instance.grace.Store(g)
 }
 
@@ -121,19 +131,21 @@ func (m *stateMachine) continueGrace(history string, lineage []groups.Ancestor) 
 func (m *stateMachine) trackGrace(c *replica.Command) {
 	g, at := m.grace, m.data.Applied()
 	if at.Version > g.inherited {
-		g.startBy(at.Time, m.lease.length)
-		if c.StartsWith(replica.Grant) && c.History != 0 {
+		if !m.graceStarted {
+			m.graceStarted = true
+			g.startBy(at.Time, m.lease.length)
+		}
+		if c.History != 0 && c.Since == 0 && c.GrantsLease() {
 			g.readStamp(c.History, m.data.Created(), at.Time)
 		}
 	}
-	if c.StartsWith(replica.Grant, replica.Put) {
-		if ttl := c.Do[0].TTL; ttl >= int64(m.lease.length) || at.Time > m.lease.until {
-			m.lease = leaseInUse{time.Duration(ttl), at.Time + ttl}
-		}
+	if ttl := c.LeaseTime(m.kind.IsLock()); ttl > 0 && (ttl >= m.lease.length || at.Time > m.lease.until) {
+		m.lease = leaseInUse{ttl, at.Time + int64(ttl)}
 	}
+	m.instance.recorder.observe(g, m)
 }
 
-// startGraceInBackground makes an open handle start the grace period, so that the period also passes while the lock is idle.
+// startGraceInBackground makes an open handle start the grace period, so that the period also passes while the collection is idle.
 func (i *instance) startGraceInBackground() {
 	if c := i.servingHandle(); c != nil {
 		c.Lifetime.TryGo(func() { engine.Retry(c.Lifetime.Context, c.Backend, c.startGrace) })
@@ -153,7 +165,7 @@ func (i *instance) servingHandle() *member {
 // graceNote is replicaView.graceNote for the status of the node.
 func (i *instance) graceNote() string {
 	if c := i.servingHandle(); c != nil {
-		return c.graceNote(0)
+		return c.graceNote()
 	}
 	return ""
 }
@@ -171,107 +183,71 @@ func (c *member) startGrace(ctx context.Context) error {
 	return executeCleanup(ctx, c)
 }
 
-// graceNote explains why the lock cannot yet be granted to a caller with a lease time, which may be zero. It is empty if the lock
-// can be granted.
-func (c *replicaView) graceNote(lease time.Duration) string {
-	if !c.instance.hasGrace {
+// graceNote describes the grace period for a status, and is empty afterwards. Most maps have no ephemeral entries, so a map has the note
+// only once a call has had to wait.
+func (c *replicaView) graceNote() string {
+	g := c.instance.grace.Load()
+	if g == nil || !(c.Kind.IsLock() || g.requested.Load()) {
 		return ""
+	}
+	if period, ok := errors.AsType[fault.GracePeriod](c.graceError(0)); ok {
+		return string(period)
+	}
+	return ""
+}
+
+// graceError returns a fault.GracePeriod if a caller with a lease time, which may be zero, cannot be granted a lease yet. It also fails
+// if the registry is unreadable.
+func (c *replicaView) graceError(lease time.Duration) error {
+	if !c.instance.hasGrace() {
+		return nil
 	}
 	g := c.instance.grace.Load()
 	if g == nil { // the member has no history yet
 		g = new(gracePeriod)
 	}
-	start, oldLease := g.read()
-	left := max(lease, oldLease, time.Duration(c.instance.leaseTime.Load()))
-	if start != 0 {
-		left -= time.Duration(c.Now() - start)
+	left, err := c.graceLeft(g, lease)
+	if (left <= 0 && err == nil) || (!g.forked && c.votersOnDisk()) {
+		return nil
 	}
-	if left <= 0 || (!g.forked && c.votersOnDisk()) {
-		return ""
+	if err != nil {
+		return fault.NotApplied(err)
 	}
-	cause := "it is new or all its members have restarted, and it is in memory"
+	subject, cause := "the lock grants nothing", "it is new or all its members have restarted, and it is in memory"
+	if !c.Kind.IsLock() {
+		subject = "the map creates no ephemeral entry"
+	}
 	if g.forked {
 		cause = "it has recovered from a loss of quorum"
 	}
-	return fmt.Sprintf("the lock grants nothing for another %s, until the lease of any forgotten holder has expired, because %s",
-		humanize.Duration((left + time.Second - 1).Truncate(time.Second)), cause)
+	if !c.instance.spansHosts {
+		cause += "; an earlier member has recorded a lease in " + strings.Join(c.instance.recorder.registry.Load().Dirs(), " and ")
+	}
+	return fault.GracePeriod(fmt.Sprintf("%s for another %s, until the lease of any forgotten holder has expired, because %s",
+		subject, humanize.Duration((left + time.Second - 1).Truncate(time.Second)), cause))
+}
+
+// graceLeft returns the rest of a period for a caller with a lease time. It is not positive once the period has ended.
+func (c *replicaView) graceLeft(g *gracePeriod, lease time.Duration) (left time.Duration, _ error) {
+	start, oldLease := g.read()
+	var elapsed time.Duration
+	if start != 0 {
+		elapsed = time.Duration(c.Now() - start)
+	}
+	if c.instance.spansHosts {
+		return max(lease, oldLease, time.Duration(c.instance.leaseTime.Load())) - elapsed, nil
+	}
+	forgotten, err := c.instance.recorder.forgottenBy(g)
+	for _, r := range forgotten {
+		// The length of the lease limits the wait if the wall clock was set back, or if a rival history keeps renewing its records.
+		length := time.Duration(r.Until() - r.Written)
+		left = max(left, min(time.Until(time.Unix(0, r.Until())), length-elapsed))
+	}
+	return left, err
 }
 
 // votersOnDisk reports whether all voters are on disk, so that a restart cannot have caused the bootstrap of their history.
 func (c *replicaView) votersOnDisk() bool {
 	members := c.group.Members()
 	return len(members) > 0 && !slices.ContainsFunc(members, func(m groups.Member) bool { return m.Voter && !m.Durable })
-}
-
-// graceError returns the error for a grant during the grace period, and nil afterwards.
-func (c *replicaView) graceError(lease time.Duration) error {
-	if note := c.graceNote(lease); note != "" {
-		return fault.GracePeriod(note)
-	}
-	return nil
-}
-
-// callerLease returns the longest lease time that the caller of a Grant may have. A forgotten holder probably had the same.
-func (c *member) callerLease(grant *replica.Command) time.Duration {
-	ttl := time.Duration(grant.Do[0].TTL)
-	switch detached := grant.Type != c.Types.Digest(); {
-	case detached:
-		return ttl
-	case c.IsReplica:
-		return 0 // instance.leaseTime includes it
-	default:
-		return leasing.MaxLeaseTime(ttl)
-	}
-}
-
-// admitGrant rejects a command with a Grant during the grace period. Afterwards, it stamps the command if necessary.
-func (c *member) admitGrant(ctx context.Context, cmd *replica.Command) error {
-	if !cmd.StartsWith(replica.Grant) {
-		return nil
-	}
-	lease := c.callerLease(cmd)
-	if c.graceNote(lease) != "" {
-		if err := c.startGrace(ctx); err != nil { // the member may be offline, or its replica may lag
-			return fault.AsNotApplied(err)
-		}
-		if err := c.graceError(lease); err != nil {
-			return err
-		}
-	}
-	if g := c.instance.grace.Load(); g != nil && g.inherited > 0 && cmd.Turn != 0 && cmd.Since == 0 {
-		cmd.History = g.stamp()
-	}
-	return nil
-}
-
-// withholdGrant fails if a command has obtained the lock during the grace period. That happens to a command that was admitted before
-// the loss and was still in flight. Its caller never learns the token, so the lease expires unused.
-func (c *member) withholdGrant(cmd *replica.Command, reply *exchange.Reply) error {
-	if !cmd.StartsWith(replica.Grant) || reply == nil || reply.Token == 0 {
-		return nil
-	}
-	return c.graceError(c.callerLease(cmd))
-}
-
-// proposeAfterGrace is sendProposal for a lock that has grace periods.
-func (c *member) proposeAfterGrace(ctx context.Context, p *proposal) (proposalResult, error) {
-	err := c.admitGrant(ctx, &p.command)
-	for i := 0; i < len(p.batch) && err == nil; i++ {
-		err = c.admitGrant(ctx, &p.batch[i])
-	}
-	if err != nil {
-		return proposalResult{}, err
-	}
-	res, err := c.sendProposal(ctx, p)
-	if err != nil {
-		return res, err
-	}
-	err = c.withholdGrant(&p.command, res.Value)
-	for i := 0; i < len(res.Values) && err == nil; i++ {
-		err = c.withholdGrant(&p.batch[i], res.Values[i])
-	}
-	if err != nil {
-		return proposalResult{}, err
-	}
-	return res, nil
 }

@@ -1,4 +1,4 @@
-package locks
+package engine
 
 import (
 	"cmp"
@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -17,25 +17,23 @@ import (
 // silent waiter loses its place, so that queued callers keep their order when the period ends.
 const graceRetryDelay = 100 * time.Millisecond
 
-// awaitGrace waits until a call may repeat an attempt that has failed with fault.ErrGracePeriod. If the call must end instead, it
+// AwaitGrace waits until a call may repeat an attempt that has failed with fault.ErrGracePeriod. If the call must end instead, it
 // returns the call's error, which has the code status.CodeLockGracePeriod.
 //
 // The caller waits here and not in the member, so that a client knows the outcome and the cause when its context is done.
-func (l *lock) awaitGrace(ctx context.Context, rejection error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(l.acquireCtx, func() { cancel(groups.ErrClosed) })()
+func (c *Collection) AwaitGrace(ctx context.Context, rejection error) error {
 	delay := graceRetryDelay
 	// An attempt that is in flight at the deadline would have an unknown outcome.
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay+engine.Timeout(l.Backend, graceRetryDelay) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay+Timeout(c.Backend, graceRetryDelay) {
 		delay = time.Until(deadline) + time.Second // ctx ends the sleep
 	}
-	if l.Backend.Sleep(ctx, delay) {
+	if c.Backend.Sleep(ctx, delay) {
 		return nil
 	}
 	cause := cmp.Or(context.Cause(ctx), groups.ErrClosed)
 	if errors.Is(rejection, groups.ErrOutcomeUnknown) { // an earlier attempt had no response
 		return fmt.Errorf("%w: %w", rejection, cause)
 	}
-	return l.waitError(fmt.Errorf("%w: %w", reason.NewError(status.CodeLockGracePeriod, rejection.Error()), cause))
+	cause = fmt.Errorf("%w: %w", reason.NewError(status.CodeLockGracePeriod, rejection.Error()), cause)
+	return fmt.Errorf("collections: %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(cause, groups.ErrNotApplied))
 }
