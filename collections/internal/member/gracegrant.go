@@ -99,7 +99,12 @@ func (c *member) admitLease(ctx context.Context, cmd *replica.Command) error {
 // A command obtains a lease during the grace period if it was admitted before the loss and was still in flight. Its caller never learns
 // the token, so a lock expires unused. An entry is removed, because it would be visible and would make the caller's next attempt fail.
 func (c *member) confirmLease(ctx context.Context, sentIn *gracePeriod, cmd *replica.Command, reply *exchange.Reply) error {
-	if cmd.LeaseTime(c.Kind.IsLock()) == 0 || reply == nil || reply.Conflicted() {
+	if reply == nil || reply.Conflicted() {
+		return nil
+	}
+	// A client's fence has no operations, but returns the result of an earlier command.
+	isFence := len(cmd.Do) == 0 && reply.Replayed
+	if cmd.LeaseTime(c.Kind.IsLock()) == 0 && !isFence {
 		return nil
 	}
 	if cmd.GrantsLease() && reply.Token != 0 {
