@@ -61,7 +61,8 @@ func (r *leaseRecorder) observe(g *gracePeriod, m *stateMachine) {
 	if r == nil || m.data.Token() == 0 { // the collection has never had a lease
 		return
 	}
-	l, at, end := &g.leases, m.data.Applied(), m.data.Table().LastLeaseEnd(m.kind.IsLock())
+	l := &g.leases
+	at, end := m.data.Applied(), m.data.Table().LastLeaseEnd(m.kind.IsLock())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if at.Version <= l.version || (end == 0 && l.end == 0) { // a new state machine may repeat commands
@@ -70,7 +71,8 @@ func (r *leaseRecorder) observe(g *gracePeriod, m *stateMachine) {
 	if end < l.end { // the record of the lease may belong to a member that has stopped
 		r.settleLater(g)
 	}
-	l.version, l.end, l.expires = at.Version, end, 0
+	l.version = at.Version
+	l.end, l.expires = end, 0
 	if end != 0 {
 		l.expires = time.Now().UnixNano() + min(end-at.Time, int64(engine.MaxLease))
 	}
