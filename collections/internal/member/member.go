@@ -104,7 +104,8 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		_ = c.group.Close()
 		return nil, c.Local.OpenError(err)
 	}
-	c.service.register(c.instance, c.group.ID(), node.Of(net).Agent)
+	c.service.register(c.instance, c.group.ID())
+	c.instance.recorder.start(node.Of(net).Agent.Leases(c.group.ID())) // after register, which waits for a closing handle to stop it
 	c.Hooks, c.IsReplica = &c.service.ShutdownHooks, true
 	if p := groups.PreferenceOf(o.Groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report

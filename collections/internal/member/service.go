@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/metric"
 	"github.com/mosaik-go/mosaik/internal/base/names"
-	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -56,12 +55,11 @@ func serviceOf(net *mosaik.Network) (*nodeService, error) {
 	})
 }
 
-// register adds a collection with an open handle to the node's status and metrics, and starts recording its leases.
-func (s *nodeService) register(i *instance, group id.ID, a agent.Agent) {
+// register adds a collection with an open handle to the node's status and metrics.
+func (s *nodeService) register(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	s.groups[group] = i
-	i.recorder.start(a.Leases(group))
 	key := metric.Key{Name: metric.Label(i.Kind.Name+" "+i.Name, group), ID: group.Short()}
 	if s.aggregate && i.Kind != engine.KindQueue && i.Kind != engine.KindLog {
 		key = metric.Key{Name: i.Kind.Name, ID: metric.AllID}
@@ -69,7 +67,8 @@ func (s *nodeService) register(i *instance, group id.ID, a agent.Agent) {
 	s.metrics.Add(key, i)
 }
 
-// unregister undoes register, unless another handle has been opened in the meantime.
+// unregister removes a collection from the node's status and metrics and stops its leaseRecorder, unless another handle has been
+// opened in the meantime.
 func (s *nodeService) unregister(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
