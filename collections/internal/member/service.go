@@ -67,8 +67,8 @@ func (s *nodeService) register(i *instance, group id.ID) {
 	s.metrics.Add(key, i)
 }
 
-// unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
-// meantime.
+// unregister removes a collection from the node's status and metrics and stops its leaseRecorder, unless another handle has been
+// opened in the meantime.
 func (s *nodeService) unregister(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
@@ -79,6 +79,7 @@ func (s *nodeService) unregister(i *instance, group id.ID) {
 		delete(s.groups, group)
 	}
 	s.metrics.Remove(i)
+	i.recorder.stop(i.grace.Load())
 }
 
 // Close implements node.Service. The node's clients release their locks and jobs first, because they may use its replicas.
@@ -96,7 +97,10 @@ func (s *nodeService) Close(ctx context.Context) error {
 	closing.Wait()
 	s.groupsMu.Lock()
 	for _, i := range s.groups {
-		closing.Go(i.stopServing)
+		closing.Go(func() {
+			i.stopServing()
+			i.recorder.stop(i.grace.Load())
+		})
 	}
 	s.groupsMu.Unlock()
 	closing.Wait()
@@ -104,7 +108,13 @@ func (s *nodeService) Close(ctx context.Context) error {
 }
 
 // Kill implements node.Service.
-func (*nodeService) Kill() {}
+func (s *nodeService) Kill() {
+	s.groupsMu.Lock()
+	defer s.groupsMu.Unlock()
+	for _, i := range s.groups {
+		i.recorder.stop(nil)
+	}
+}
 
 // Describe implements node.Service. It marks the groups that are collections.
 func (s *nodeService) Describe(n *status.Node) {

@@ -93,7 +93,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 		s.AddNote(grouphealth.UnsyncedNote)
 	}
 	if s.Online {
-		s.AddNote(c.graceNote(0))
+		s.AddNote(c.graceNote())
 	}
 	return s
 }
