@@ -43,6 +43,8 @@ func (hooks) OnlyUnset() any {
 	})
 }
 
+func (hooks) Remaining(lease any) time.Duration { return lease.(*Lease).held.Remaining() }
+
 func (hooks) NeedsReplica(opts any) bool {
 	o, err := parseOptions("any", opts.([]Option))
 	return err == nil && (o.Votes || o.Quota != nil)

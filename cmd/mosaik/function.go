@@ -70,7 +70,9 @@ standard input and writes the response to standard output. If COMMAND fails, the
 standard error. Put -- before a command that has flags:
 
   mosaik serve my-network upper -- tr a-z A-Z
-  mosaik call my-network upper hello`,
+  mosaik call my-network upper hello
+
+If a call is canceled or mosaik dies, COMMAND ends with all processes that it has started.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := flags.Options()
 			if err != nil {
@@ -79,13 +81,15 @@ standard error. Put -- before a command that has flags:
 			if _, err := exec.LookPath(args[2]); err != nil {
 				return err
 			}
+			var supervisor subprocess.Supervisor
+			defer supervisor.Close()
 			net, err := mosaik.New(cmd.Context(), args[0], opts...)
 			if err != nil {
 				return err
 			}
 			defer net.Close()
 			_, err = functions.Serve(net, args[1], func(ctx context.Context, request string) (string, error) {
-				return subprocess.Run(ctx, args[2:], request)
+				return supervisor.Run(ctx, args[2:], request)
 			}, functions.Concurrency(concurrency))
 			if err != nil {
 				return err

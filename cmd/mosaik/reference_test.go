@@ -127,6 +127,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_COLLECTION_FORMER_SECRET", "`mosaik`", "A second collection secret, or `none`, that the command accepts during a rotation. It requires `MOSAIK_COLLECTION_FIRST_SECRET`."},
 	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
 	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
+	{"MOSAIK_COMMAND_IDS", "`mosaik lock`, `mosaik serve`", "They set the variable for their command, and [recognize its processes](leases.md#the-processes-of-a-command) by it."},
 	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](../operate/http-access.md) for the HTTP API. An empty value is an error."},
 	{"MOSAIK_WEB_TOKEN_FILE", "clients", "A [token file](security.md#token-files). The clients use its first token, and read it again when a server rejects the token."},
 	{"MOSAIK_WEB_URL", "clients", "The URLs of the HTTP API, separated by commas. The default is `http://127.0.0.1:7070`."},

@@ -23,10 +23,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed", "worker" and
-// "logworker".
+// TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed", "worker",
+// "logworker" and "lockserver".
 func TestMain(m *testing.M) {
-	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain, "worker": workerMain, "logworker": logWorkerMain})
+	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain, "worker": workerMain, "logworker": logWorkerMain,
+		"lockserver": lockServerMain})
 }
 
 // suite runs the tests in private namespaces, with mosaik on PATH.
@@ -111,6 +112,22 @@ func logWorkerMain() {
 		check(err)
 		check(job.Fail(ctx, errors.New("no route\n\x1b[2Jto host")))
 	}
+}
+
+// lockServerMain hosts the lock "l" in memory until it is killed. The second argument is its lease time.
+func lockServerMain() {
+	lease, err := time.ParseDuration(os.Args[2])
+	if err != nil {
+		panic(err)
+	}
+	net, err := mosaik.New(context.Background(), os.Args[1])
+	if err == nil {
+		_, err = collections.NewLock(net, "l", collections.LeaseTime(lease))
+	}
+	if err != nil {
+		panic(err)
+	}
+	select {}
 }
 
 // skewedNodeMain runs a node whose clock is five minutes behind.

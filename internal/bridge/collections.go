@@ -43,6 +43,9 @@ var Collections interface {
 	// snapshot is nil.
 	CountExpired(kind string, snapshot io.Reader, then, now time.Time) (collectionadmin.Expired, error)
 
+	// Remaining returns how much longer a *collections.Lease is guaranteed without a further renewal, or zero if it has ended.
+	Remaining(lease any) time.Duration
+
 	// Replica returns the private operations of a handle that has a replica, such as a *collections.Map.
 	Replica(handle any) collectionadmin.Replica
 

@@ -38,10 +38,14 @@ type lease struct {
 func (l *lease) Token() uint64 { return l.credential.Number }
 
 func (l *lease) Done() <-chan struct{} {
+	l.Remaining()
+	return l.done
+}
+
+func (l *lease) Remaining() time.Duration {
 	l.keeper.mu.Lock()
 	defer l.keeper.mu.Unlock()
-	l.remainingLocked()
-	return l.done
+	return l.remainingLocked()
 }
 
 // remainingLocked returns how much longer the lease is guaranteed. If the deadline has passed, it ends the lease.

@@ -11,6 +11,8 @@ type Lease interface {
 	Done() <-chan struct{}
 	Release(context.Context) error
 	Detach(ctx context.Context, lease time.Duration) (token string, err error)
+	// Remaining returns how much longer the lease is guaranteed. It returns zero once the channel of Done is closed.
+	Remaining() time.Duration
 }
 
 // Result is the result of an attempt to renew a lease.

@@ -56,7 +56,7 @@ func (ls *heldLease) Detach(ctx context.Context, lease time.Duration) (string, e
 	}
 	l := ls.lock
 	lost := fmt.Errorf("collections: lock %q: %w", l.Name, fault.ErrLost)
-	if ls.remaining() == 0 {
+	if ls.Remaining() == 0 {
 		return "", lost
 	}
 	typ := l.detachedType()

@@ -65,8 +65,8 @@ func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Durat
 	return lease, nil
 }
 
-// remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
-func (ls *heldLease) remaining() time.Duration {
+// Remaining implements Lease. If the deadline has passed, it closes done.
+func (ls *heldLease) Remaining() time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	now, _ := ls.lock.clock.Read()
@@ -90,7 +90,7 @@ func (ls *heldLease) Token() uint64 { return ls.token }
 
 // Done implements Lease.
 func (ls *heldLease) Done() <-chan struct{} {
-	ls.remaining()
+	ls.Remaining()
 	return ls.done
 }
 
@@ -99,10 +99,10 @@ func (ls *heldLease) keepAlive(ctx context.Context) {
 	defer close(ls.stopped)
 	defer ls.finish()
 	l := ls.lock
-	ls.expiry = time.AfterFunc(ls.remaining(), ls.end)
+	ls.expiry = time.AfterFunc(ls.Remaining(), ls.end)
 	defer ls.expiry.Stop()
 	leasing.Keep(ctx, leasing.LockSchedule(l.ttl), leasing.Holder{
-		Remaining: func() (time.Duration, <-chan struct{}) { return ls.remaining(), nil },
+		Remaining: func() (time.Duration, <-chan struct{}) { return ls.Remaining(), nil },
 		Sleep:     func(ctx context.Context, d time.Duration, _ <-chan struct{}) bool { return l.Backend.Sleep(ctx, d) },
 		Renew:     leasing.Overlapping(l.ttl, ls.renew),
 	})
@@ -138,7 +138,7 @@ func (l *lock) removeLease(lease *heldLease) {
 
 // renew renews the lease unless it has expired.
 func (ls *heldLease) renew(ctx context.Context) leasing.Result {
-	if ls.remaining() == 0 {
+	if ls.Remaining() == 0 {
 		return leasing.Ended
 	}
 	ctx, cancel := context.WithTimeout(ctx, ls.lock.ttl) // an earlier attempt may still extend the deadline

@@ -11,8 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
-	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -22,12 +20,13 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -42,9 +41,8 @@ const (
 	ExitNotFound    = 127
 )
 
-// lockGracePeriod is the delay between SIGTERM and SIGKILL after the lock is lost. It is also the timeout for releasing
-// the lock.
-const lockGracePeriod = 5 * time.Second
+// releaseTimeout limits the wait for the release of the lock.
+const releaseTimeout = 5 * time.Second
 
 // lockFlags holds the flags of "mosaik lock".
 type lockFlags struct {
@@ -66,13 +64,14 @@ the order of their requests. Put -- before a command that has flags:
 
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
-To share a lock between hosts, keep it on "mosaik node --lock NAME --members 3 --data DIR".
-Beyond one host, the command creates a lock only with $MOSAIK_MEMBERS. A new lock in memory first
-grants nothing for one --lease, or for 32 s on such nodes, and --try waits for that too.
+A lock that hosts share needs servers, such as "mosaik node --lock NAME --members 3 --data DIR".
+Without them, the command fails, or waits for them with --join. A new lock in memory first grants
+nothing for one --lease, or for 32 s on such nodes, and --try waits for that too.
 
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
 resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
-COMMAND. If the lock is lost, COMMAND receives SIGTERM, and SIGKILL 5 s later.
+COMMAND. If the lock is lost, mosaik dies, or a signal ends COMMAND, all processes that COMMAND has
+started receive SIGTERM, and SIGKILL 5 s later. After a normal exit, they keep running.
 
 mosaik exits with the exit code of COMMAND, with 128 plus the number of the signal that terminated
 COMMAND, or with one of these codes:
@@ -92,7 +91,7 @@ COMMAND, or with one of these codes:
 	cmd.Flags().DurationVar(&flags.wait, "wait", 0, "how long to wait for the lock; by default there is no timeout")
 	cmd.Flags().BoolVar(&flags.try, "try", false, "exit immediately if the lock is held")
 	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays held after this process or its host crashes")
-	cmd.Flags().BoolVar(&flags.join, "join", false, "use only a lock that another node has opened; by default the command creates the lock if needed")
+	cmd.Flags().BoolVar(&flags.join, "join", false, "wait until another node has opened the lock; by default the command creates the lock on one host, and fails beyond it")
 	cmd.Flags().StringVar(&flags.key, "key", "", "acquire this `key` of the keyed lock NAME, which is unrelated to a plain lock with that name")
 	return cmd
 }
@@ -117,12 +116,12 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	if err != nil {
 		return err
 	}
-	net, err := mosaik.New(ctx, network, opts...)
+	net, err := mosaik.New(ctx, network, append(opts, mosaik.WithTags(commandTag))...)
 	if err != nil {
 		return &cli.ExitError{Code: ExitLockFailed, Err: err}
 	}
 	defer net.Close()
-	lock := &locker{net: net, name: name, key: flags.key, opts: append(lockOpts, collections.LeaseTime(flags.lease))}
+	lock := &locker{net: net, network: network, name: name, key: flags.key, opts: append(lockOpts, collections.LeaseTime(flags.lease))}
 	defer lock.close()
 
 	waitCtx, stop := context.WithCancel(ctx)
@@ -149,7 +148,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(lease.Token(), 10))
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 	result := runLocked(cmd, child, lease, signals)
-	releaseCtx, cancel := roundtrip.WithTimeout(ctx, lock.net, lockGracePeriod)
+	releaseCtx, cancel := roundtrip.WithTimeout(ctx, lock.net, releaseTimeout)
 	defer cancel()
 	if err := lease.Release(releaseCtx); err != nil && !errors.Is(err, collections.ErrLost) {
 		cmd.PrintErrf("mosaik: failed to release the lock, which expires within %v: %v\n", flags.lease, err)
@@ -174,24 +173,30 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 			lease, _, err := lock.tryAcquire(waitCtx)
 			return lease, err
 		default:
-			ctx, stop := watchOutage(waitCtx, cmd, lock)
+			stop := watchOutage(waitCtx, cmd, lock)
 			defer stop()
-			lease, err := lock.acquire(ctx)
-			if cause := context.Cause(ctx); err != nil && errors.Is(cause, errNoLock) {
-				err = cause
-			}
-			return lease, err
+			return lock.acquire(waitCtx)
 		}
 	}
-	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
-	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind().Name, lock.name, cmd.ErrOrStderr())
 	var lease *collections.Lease
 	var err error
-	if asClient {
-		lease, err = attempt(lock.openClient())
-	}
-	if !asClient || errors.Is(err, collections.ErrAccessDenied) {
-		lease, err = attempt(lock.openReplica(flags.join))
+	for {
+		var asClient bool
+		if asClient, err = chooseRole(waitCtx, lock, flags, cmd.ErrOrStderr()); err != nil {
+			return nil, err
+		}
+		if asClient {
+			lease, err = attempt(lock.openClient())
+		}
+		if !asClient || errors.Is(err, collections.ErrAccessDenied) {
+			mustObserve := asClient && (flags.join || !mayHost(lock.net))
+			lease, err = attempt(lock.openReplica(mustObserve))
+		}
+		// While a client waits, a command can create the lock and grant it. That lease would end when the command exits.
+		if servers, _ := lock.members(); lease == nil || !asClient || servers > 0 {
+			break
+		}
+		lock.close()
 	}
 	switch {
 	case lease != nil:
@@ -213,35 +218,20 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 // outageCheckInterval is how often a waiting command checks whether its lock is offline.
 const outageCheckInterval = 10 * time.Second
 
-// errNoLock ends the wait of a command that has found no lock and may not create one.
-var errNoLock = errors.New("the lock does not exist")
-
-// watchOutage prints the reason once if it finds the lock offline, until stop is called. It cancels the returned context instead if
-// the command may not create the lock, because a cron job would otherwise hang.
-func watchOutage(parent context.Context, cmd *cobra.Command, lock *locker) (ctx context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(parent)
-	onlyJoins := func(g status.Group) bool { return g.Code == status.CodeMembersUnknown }
+// watchOutage prints the reason once if it finds the lock offline, until stop is called.
+func watchOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		reported := false
-		for checks := time.Tick(outageCheckInterval); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-checks:
-			}
-			switch online, reason := lock.state(); {
-			case online:
-			case slices.ContainsFunc(lock.net.Status().Groups, onlyJoins):
-				cancel(fmt.Errorf("%w: %s", errNoLock, reason))
-			case !reported:
-				reported = true
+		for backoff.Sleep(ctx, outageCheckInterval) {
+			if online, reason := lock.state(); !online {
 				cmd.PrintErrf("mosaik: waiting: %s\n", reason)
+				return
 			}
 		}
 	})
-	return ctx, func() {
-		cancel(nil)
+	return func() {
+		cancel()
 		wg.Wait()
 	}
 }
@@ -263,36 +253,21 @@ func warnOtherKind(cmd *cobra.Command, lock *locker) {
 	}
 }
 
-// runLocked runs child until it exits and forwards signals to it. If the lease is lost, runLocked sends SIGTERM to the
-// child, and SIGKILL after lockGracePeriod.
+// runLocked runs child until it exits or the lease is lost, and returns the error that determines the exit code.
 func runLocked(cmd *cobra.Command, child *exec.Cmd, lease *collections.Lease, signals <-chan os.Signal) error {
-	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the child
-	defer runtime.UnlockOSThread()
-	subprocess.EnableSignalForwarding(child)
-	if err := child.Start(); err != nil {
+	var supervisor subprocess.Supervisor
+	defer supervisor.Close()
+	err := supervisor.RunLeased(child, subprocess.Lease{
+		Done:      lease.Done(),
+		Remaining: func() time.Duration { return bridge.Collections.Remaining(lease) },
+	}, signals, cmd.ErrOrStderr())
+	switch {
+	case errors.Is(err, subprocess.ErrLost):
+		return &cli.ExitError{Code: ExitLockLost, Err: err}
+	case child.Process == nil:
 		return startError(err)
-	}
-	done := make(chan error, 1)
-	go func() { done <- child.Wait() }()
-	lost, kill := lease.Done(), (<-chan time.Time)(nil)
-	for {
-		select {
-		case s := <-signals:
-			subprocess.ForwardSignal(child, s)
-		case <-lost:
-			cmd.PrintErrf("mosaik: lock lost; sending SIGTERM to the command, and SIGKILL after %v\n", lockGracePeriod)
-			subprocess.Signal(child, syscall.SIGTERM)
-			lost, kill = nil, time.After(lockGracePeriod)
-		case <-kill:
-			subprocess.Signal(child, syscall.SIGKILL)
-		case err := <-done:
-			select {
-			case <-lease.Done():
-				return &cli.ExitError{Code: ExitLockLost, Err: errors.New("the lock was lost before the command exited")}
-			default:
-				return childExitError(err)
-			}
-		}
+	default:
+		return childExitError(err)
 	}
 }
 

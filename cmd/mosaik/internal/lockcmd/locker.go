@@ -18,6 +18,7 @@ const holderTimeout = time.Second
 // locker is a plain lock, or one key of a keyed lock. It uses either a client or a replica.
 type locker struct {
 	net       *mosaik.Network
+	network   string // the name of net
 	name, key string // key is empty for a plain lock
 	opts      []collections.Option
 

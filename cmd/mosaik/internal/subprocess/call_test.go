@@ -16,6 +16,12 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
+func newSupervisor(t *testing.T) *Supervisor {
+	s := new(Supervisor)
+	t.Cleanup(s.Close)
+	return s
+}
+
 // TestCancelKillsDescendants checks that canceling a call also kills the processes that the child started.
 func TestCancelKillsDescendants(t *testing.T) {
 	t.Parallel()
@@ -26,7 +32,7 @@ func TestCancelKillsDescendants(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		_, err := Run(ctx, []string{"sh", "-c", `sh -c 'echo up; sleep 30; :' >"$0"; :`, path}, "")
+		_, err := newSupervisor(t).Run(ctx, []string{"sh", "-c", `sh -c 'echo up; sleep 30; :' >"$0"; :`, path}, "")
 		done <- err
 	}()
 	pipe, err := os.Open(path)
@@ -52,11 +58,11 @@ func TestCancelKillsDescendants(t *testing.T) {
 // TestChildOutputLimits checks that an oversized response kills the process, and that standard error is truncated.
 func TestChildOutputLimits(t *testing.T) {
 	t.Parallel()
-	_, err := Run(t.Context(), []string{"sh", "-c", "while :; do printf '%99999s'; done"}, "")
+	_, err := newSupervisor(t).Run(t.Context(), []string{"sh", "-c", "while :; do printf '%99999s'; done"}, "")
 	if e, ok := errors.AsType[*functions.Error](err); !ok || e.Code != functions.ResourceExhausted {
 		t.Errorf("unbounded output: got %v, want ResourceExhausted", err)
 	}
-	response, err := Run(t.Context(), []string{"sh", "-c", "printf '%99999s' | tr ' ' x >&2; exit 1"}, "")
+	response, err := newSupervisor(t).Run(t.Context(), []string{"sh", "-c", "printf '%99999s' | tr ' ' x >&2; exit 1"}, "")
 	if response != "" || err == nil || err.Error() != strings.Repeat("x", maxStderrBytes) {
 		t.Errorf("large standard error: got %d bytes of output and error %v", len(response), err)
 	}
@@ -66,7 +72,7 @@ func TestChildOutputLimits(t *testing.T) {
 // descendant still holds its output open.
 func TestChildSucceedsWhileDescendantRuns(t *testing.T) {
 	t.Parallel()
-	response, err := Run(t.Context(), []string{"sh", "-c", "sleep 3 & echo started"}, "")
+	response, err := newSupervisor(t).Run(t.Context(), []string{"sh", "-c", "sleep 3 & echo started"}, "")
 	if response != "started\n" || err != nil {
 		t.Errorf("got %q, %v", response, err)
 	}

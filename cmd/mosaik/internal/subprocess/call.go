@@ -1,4 +1,3 @@
-// Package subprocess runs and signals the child processes of "mosaik serve" and "mosaik lock".
 package subprocess
 
 import (
@@ -17,19 +16,18 @@ const maxStderrBytes = 4 << 10
 
 // Run runs command with request on its standard input and returns its standard output. If the command fails, the
 // error is its standard error, if any. If ctx is canceled or the output exceeds [functions.MaxBytes], Run kills
-// the process and its process group.
-func Run(ctx context.Context, command []string, request string) (string, error) {
+// all processes of the command.
+func (s *Supervisor) Run(ctx context.Context, command []string, request string) (string, error) {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
-	child := exec.CommandContext(ctx, command[0], command[1:]...)
+	child := exec.Command(command[0], command[1:]...)
 	child.Stdin = strings.NewReader(request)
 	child.WaitDelay = time.Second
-	killGroupOnCancel(child)
 	tooLarge := functions.Errorf(functions.ResourceExhausted, "the response exceeds %d bytes", functions.MaxBytes)
 	stdout := limitedBuffer{limit: functions.MaxBytes, onOverflow: func() { kill(tooLarge) }}
 	stderr := limitedBuffer{limit: maxStderrBytes, onOverflow: func() {}}
 	child.Stdout, child.Stderr = &stdout, &stderr
-	err := child.Run()
+	err := s.runUntil(ctx, child)
 	switch {
 	case context.Cause(ctx) == tooLarge:
 		return "", tooLarge
@@ -42,6 +40,28 @@ func Run(ctx context.Context, command []string, request string) (string, error) 
 		err = errors.New(msg)
 	}
 	return stdout.buf.String(), err
+}
+
+// runUntil is like child.Run, but kills all processes of the child when ctx is done.
+func (s *Supervisor) runUntil(ctx context.Context, child *exec.Cmd) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	t, err := s.start(child, startOptions{})
+	if err != nil {
+		return err
+	}
+	defer t.release()
+	exited := wait(child)
+	select {
+	case <-ctx.Done():
+		return errors.Join(t.kill(), <-exited)
+	case err := <-exited:
+		if !exitedNormally(child.ProcessState, nil) {
+			return errors.Join(err, t.end())
+		}
+		return err
+	}
 }
 
 // limitedBuffer keeps the first limit bytes written to it. It discards the rest and calls onOverflow.

@@ -1,0 +1,131 @@
+package command
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+)
+
+// Exit codes of "mosaik lock".
+const (
+	exitLockTaken  = 124
+	exitLockFailed = 125
+)
+
+// shortLease is the lease of the tests that wait for its expiry. It leaves time for an election on a busy host.
+const shortLease = 4 * time.Second
+
+// holdUntilInput is a script that holds the lock until its standard input is closed.
+const holdUntilInput = "echo up; cat"
+
+// expectKeepsLock checks that a process that runs holdUntilInput still has its lock after a full lease.
+func expectKeepsLock(t *testing.T, holder *proctest.Process) {
+	t.Helper()
+	time.Sleep(shortLease)
+	holder.CloseInput()
+	holder.Finish()
+}
+
+// TestHolderOutlivesOtherCommands checks on one host that the command that has created a lock, and all waiters, can go away
+// while another command holds the lock.
+func TestHolderOutlivesOtherCommands(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--join=false", "--join"} {
+		for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+			t.Run(fmt.Sprint(flag, " ", signal), func(t *testing.T) {
+				t.Parallel()
+				network := t.TempDir()
+				start := func(flag string) *proctest.Process {
+					return proctest.Start(t, exec.Command("mosaik", "lock", network, "l", flag, "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
+				}
+				awaitMembers := func(n int) {
+					t.Helper()
+					var out string
+					if !eventually(func() bool {
+						out, _ = proctest.Run(t, exec.Command("mosaik", "groups", network))
+						return strings.Count(out, "follower")+strings.Count(out, "leader ") >= n
+					}) {
+						t.Fatalf("the lock does not have %d members:\n%s", n, out)
+					}
+				}
+				creator := start("--join=false")
+				creator.Expect("up")
+				holder := start(flag)
+				awaitMembers(2)
+				creator.CloseInput()
+				creator.Finish()
+				holder.Expect("up")
+				waiters := []*proctest.Process{start(flag), start(flag)}
+				awaitMembers(3)
+				if code := start("--try").ExitCode(); code != exitLockTaken {
+					t.Errorf("--try exited with %d", code)
+				}
+				for _, w := range waiters {
+					w.Signal(signal)
+				}
+				expectKeepsLock(t, holder)
+			})
+		}
+	}
+}
+
+// TestEarlyJoinerOutlivesCreator checks that a command that has waited for a lock to exist does not depend on its creator.
+func TestEarlyJoinerOutlivesCreator(t *testing.T) {
+	t.Parallel()
+	network := t.TempDir()
+	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--join", "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
+	proctest.MustRun(t, exec.Command("mosaik", "status", network, "--wait", proctest.Timeout.String()))
+	creator := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
+	holder.Expect("up")
+	creator.Signal(syscall.SIGTERM)
+	expectKeepsLock(t, holder)
+}
+
+// TestNightlyLockOnThreeHosts runs the same command on three hosts, as cron does.
+func TestNightlyLockOnThreeHosts(t *testing.T) {
+	t.Parallel()
+	all := hosts(t, 3)
+	for _, h := range all {
+		h.env = append(h.env, "MOSAIK_REACH=lan", "MOSAIK_MDNS=off", "MOSAIK_PEERS="+h.net.Addr(0))
+	}
+	start := func(h *host, flag string) *proctest.Process {
+		cmd := h.command("env", "MOSAIK_MEMBERS=3", "mosaik", "lock", "shop", "nightly", flag, "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput)
+		return proctest.Start(t, cmd, h.enter(), proctest.MergeStderr())
+	}
+	const needsServers = `a lock across hosts needs servers.*"mosaik node shop --lock nightly --members 3 --data DIR"`
+
+	// A silent peer may be a server, so the command waits for it, but says at once what is missing.
+	waiting := start(all[1], "--wait=10m")
+	waiting.Expect("waiting for peers that have not responded: " + needsServers)
+	waiting.Kill()
+
+	seed := proctest.Start(t, all[0].command("mosaik", "node", "shop"), all[0].enter())
+	seed.Next()
+	for _, flag := range []string{"--try", "--wait=10m"} {
+		for _, p := range []*proctest.Process{start(all[0], flag), start(all[1], flag), start(all[2], flag)} {
+			p.Expect(needsServers)
+			if code := p.ExitCode(); code != exitLockFailed {
+				t.Errorf("without servers, %s exited with %d", flag, code)
+			}
+		}
+	}
+	seed.Signal(syscall.SIGTERM)
+	seed.Finish()
+
+	for _, h := range all {
+		h.start("node", "shop", "--lock", "nightly", "--members", "3", "--data", t.TempDir(), "--log", "error")
+	}
+	holder := start(all[0], "--join")
+	holder.Expect("^up")
+	for _, loser := range []*proctest.Process{start(all[1], "--try"), start(all[2], "--try")} {
+		if code := loser.ExitCode(); code != exitLockTaken {
+			t.Errorf("a loser exited with %d:\n%s", code, loser.Output())
+		}
+	}
+	expectKeepsLock(t, holder)
+}
