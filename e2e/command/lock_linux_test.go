@@ -184,9 +184,11 @@ func TestLockSharesTerminal(t *testing.T) {
 	s.press("next\n", "(?s)script got next.*prompt:")
 
 	s.press("PS1=inner$((1+1)): $LOCK bash --norc --noediting -i\n", "inner2:")
-	s.press("sh -c 'echo up; exec sleep 100'\n", `up\r`)
+	s.press("sed 's/^/got /'\nhello\n", "got hello")
 	s.press(ctrlZ, "(?s)Stopped.*inner2:")
-	s.press("kill -9 %1; wait; exit 7\n", "prompt:")
+	s.press("fg\nagain\n", "got again")
+	s.press(ctrlC, "inner2:")
+	s.press("exit 7\n", "prompt:")
 	s.press("echo code $?\n", "code 7")
 }
 

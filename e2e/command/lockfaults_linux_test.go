@@ -70,8 +70,7 @@ var lockFaults = []lockFault{
 		return nil
 	}},
 	{"freeze the holder", false, func(c *contest, holder *contender) func() {
-		holder.Signal(syscall.SIGSTOP) // It stays frozen, so it cannot end its command.
-		c.current[holder.host] = nil
+		c.freeze(holder)
 		return nil
 	}},
 	{"partition the holder", true, func(c *contest, holder *contender) func() {
@@ -79,14 +78,14 @@ var lockFaults = []lockFault{
 		c.check(h.net.Unplug(h.i))
 		return func() { c.check(h.net.Heal()) }
 	}},
+	{"restart all servers while the holder is frozen", false, func(c *contest, holder *contender) func() {
+		c.freeze(holder) // It cannot learn that the lock has forgotten it, so only the grace period protects it.
+		c.restartServers()
+		return c.awaitServers
+	}},
 	{"restart all servers", false, func(c *contest, _ *contender) func() {
-		for _, s := range c.servers {
-			s.Kill()
-		}
-		for i := range c.servers {
-			c.startServer(i)
-		}
-		return nil
+		c.restartServers()
+		return c.awaitServers
 	}},
 	{"restart one server", true, func(c *contest, holder *contender) func() {
 		i := c.random.IntN(len(c.servers))
@@ -187,6 +186,21 @@ func (c *contest) startServer(i int) {
 		cmd = h.command("mosaik", "node", "contest", "--lock", "l", "--in-memory", "--log", "error")
 	}
 	c.servers[i] = proctest.Start(c.t, cmd, h.enter())
+}
+
+func (c *contest) restartServers() {
+	for _, s := range c.servers {
+		s.Kill()
+	}
+	for i := range c.servers {
+		c.startServer(i)
+	}
+}
+
+// freeze stops a lock command for the rest of the test, but not its script.
+func (c *contest) freeze(holder *contender) {
+	holder.Signal(syscall.SIGSTOP)
+	c.current[holder.host] = nil
 }
 
 // awaitServers waits until all servers vote, so that the lock tolerates the loss of one.

@@ -80,9 +80,8 @@ func TestEarlyJoinerOutlivesCreator(t *testing.T) {
 	network := t.TempDir()
 	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--join", "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
 	proctest.MustRun(t, exec.Command("mosaik", "status", network, "--wait", proctest.Timeout.String()))
-	creator := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
+	proctest.MustRun(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
 	holder.Expect("up")
-	creator.Signal(syscall.SIGTERM)
 	expectKeepsLock(t, holder)
 }
 

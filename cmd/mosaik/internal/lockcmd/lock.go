@@ -65,8 +65,9 @@ the order of their requests. Put -- before a command that has flags:
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
 A lock that hosts share needs servers, such as "mosaik node --lock NAME --members 3 --data DIR".
-Without them, the command fails, or waits for them with --join. A new lock in memory first grants
-nothing for one --lease, or for 32 s on such nodes, and --try waits for that too.
+Without them, the command fails, or waits for them with --join. If they keep the lock in memory, it
+grants nothing for 32 s after they have all started. On one host, a new lock waits only for the
+lease of a holder that did not release it. --try also waits for these periods.
 
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
 resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
@@ -165,38 +166,41 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 		waitCtx, cancel = context.WithTimeout(ctx, flags.wait)
 		defer cancel()
 	}
-	attempt := func(openErr error) (*collections.Lease, error) {
+	attempt := func(ctx context.Context, openErr error) (*collections.Lease, error) {
 		switch {
 		case openErr != nil:
 			return nil, openErr
 		case flags.try:
-			lease, _, err := lock.tryAcquire(waitCtx)
+			lease, _, err := lock.tryAcquire(ctx)
 			return lease, err
 		default:
-			stop := watchOutage(waitCtx, cmd, lock)
+			stop := watchOutage(ctx, cmd, lock)
 			defer stop()
-			return lock.acquire(waitCtx)
+			return lock.acquire(ctx)
 		}
 	}
+	asClient, err := chooseRole(waitCtx, lock, flags, cmd.ErrOrStderr())
+	if err != nil {
+		return nil, err
+	}
 	var lease *collections.Lease
-	var err error
-	for {
-		var asClient bool
-		if asClient, err = chooseRole(waitCtx, lock, flags, cmd.ErrOrStderr()); err != nil {
-			return nil, err
+	if asClient {
+		clientCtx, stop := watchServers(waitCtx, lock)
+		lease, err = attempt(clientCtx, lock.openClient())
+		if errors.Is(err, collections.ErrAccessDenied) {
+			mustObserve := flags.join || !mayHost(lock.net)
+			lease, err = attempt(clientCtx, lock.openReplica(mustObserve))
 		}
-		if asClient {
-			lease, err = attempt(lock.openClient())
+		// While a client waits, another command can create the lock. A lease from that command would end when it exits.
+		sawOnlyCommands := stop()
+		servers, _ := lock.members()
+		asClient = !sawOnlyCommands && (lease == nil || servers > 0)
+		if !asClient && !mayHost(lock.net) {
+			return nil, &cli.ExitError{Code: ExitLockFailed, Err: noServerError(lock)}
 		}
-		if !asClient || errors.Is(err, collections.ErrAccessDenied) {
-			mustObserve := asClient && (flags.join || !mayHost(lock.net))
-			lease, err = attempt(lock.openReplica(mustObserve))
-		}
-		// While a client waits, a command can create the lock and grant it. That lease would end when the command exits.
-		if servers, _ := lock.members(); lease == nil || !asClient || servers > 0 {
-			break
-		}
-		lock.close()
+	}
+	if !asClient {
+		lease, err = attempt(waitCtx, lock.openReplica(false))
 	}
 	switch {
 	case lease != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -64,16 +65,16 @@ func chooseRole(ctx context.Context, lock *locker, flags *lockFlags, log io.Writ
 		case flags.join && commands == 0:
 			return true, nil // The client waits for the servers.
 		case !hasSilentSeed(net) || !mayWaitForSeeds:
-			return false, &cli.ExitError{Code: ExitLockFailed, Err: noServerError(lock, start)}
+			return false, &cli.ExitError{Code: ExitLockFailed, Err: searchError(lock, start)}
 		case !reported:
 			reported = true
-			fmt.Fprintf(log, "mosaik: waiting for peers that have not responded: %v\n", noServerError(lock, start))
+			fmt.Fprintf(log, "mosaik: waiting for peers that have not responded: %v\n", noServerError(lock))
 		}
 		if !backoff.Sleep(ctx, searchInterval) {
 			if flags.join {
 				return true, nil // The client reports the timeout.
 			}
-			return false, &cli.ExitError{Code: ExitLockTimeout, Err: noServerError(lock, start)}
+			return false, &cli.ExitError{Code: ExitLockTimeout, Err: searchError(lock, start)}
 		}
 	}
 }
@@ -85,15 +86,47 @@ func hasSilentSeed(net *mosaik.Network) bool {
 	})
 }
 
-// noServerError explains that a search since start has found no server of the lock.
-func noServerError(lock *locker, start time.Time) error {
+// noServerError explains that the lock needs servers.
+func noServerError(lock *locker) error {
 	server := diagnose.Command("node %s --"+lock.kind().Name+" %s --members 3 --data DIR", lock.network, lock.name)
-	err := fmt.Errorf("a lock across hosts needs servers, and no reachable node has the lock %q; run %s on three hosts, "+
+	return fmt.Errorf("a lock across hosts needs servers, and no reachable server has the lock %q; run %s on three hosts, "+
 		"and pass --join to wait for servers that are down", lock.name, server)
-	if lock.net.Discovery().Catalog().Len() == 0 {
-		return fmt.Errorf("%w; %w", err, inspect.NotFound(lock.net, time.Since(start).Round(time.Second/10)))
+}
+
+// searchError is like noServerError, but adds the possible causes if a search since start has found no node at all.
+func searchError(lock *locker, start time.Time) error {
+	if lock.net.Discovery().Catalog().Len() > 0 {
+		return noServerError(lock)
 	}
-	return err
+	return fmt.Errorf("%w\n%w", noServerError(lock), inspect.NotFound(lock.net, time.Since(start).Round(time.Millisecond)))
+}
+
+// watchServers returns a context that is canceled once commands have the lock and no server has it. stop ends the watch, and
+// reports whether that has happened.
+func watchServers(parent context.Context, lock *locker) (ctx context.Context, stop func() bool) {
+	ctx, cancel := context.WithCancel(parent)
+	onlyCommands := false
+	done := chans.Go(func() {
+		defer cancel()
+		changed, stopWatch := lock.net.Discovery().Watch()
+		defer stopWatch()
+		for {
+			if servers, commands := lock.members(); servers == 0 && commands > 0 {
+				onlyCommands = true
+				return
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return ctx, func() bool {
+		cancel()
+		<-done
+		return onlyCommands
+	}
 }
 
 // members counts the peers that have the lock. Every peer except a lock command is a server. A peer with another secret or other

@@ -5,12 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 )
 
 // executable returns a path of this program that also works after an upgrade has replaced the file.
-func executable() (string, error) { return "/proc/self/exe", nil }
+func executable() (string, error) {
+	const running = "/proc/self/exe"
+	if _, err := os.Stat(running); err != nil {
+		return exec.LookPath(os.Args[0]) // A chroot may lack /proc.
+	}
+	return running, nil
+}
 
 // listProcesses returns the process table.
 func listProcesses() ([]process, error) {

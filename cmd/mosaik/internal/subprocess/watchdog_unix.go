@@ -21,7 +21,7 @@ import (
 const watchdogName = "command-watchdog"
 
 // orderTimeout limits the write of an order, which blocks only if the watchdog has been stopped for a long time.
-const orderTimeout = 100 * time.Millisecond
+const orderTimeout = time.Second
 
 // init turns the process into a watchdog. Unlike a subcommand, this also works in test binaries.
 func init() {
