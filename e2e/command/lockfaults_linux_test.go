@@ -35,6 +35,7 @@ wait`
 type contest struct {
 	t           *testing.T
 	dir         string
+	lease       time.Duration
 	random      *rand.Rand
 	serverHosts []*host
 	servers     []*proctest.Process
@@ -112,15 +113,16 @@ func TestLockContest(t *testing.T) {
 	t.Parallel()
 	tier.Need(t, tier.CI, "it waits for several leases to expire")
 	tier.Tool(t, "bash")
-	for name, layout := range map[string]struct{ servers, contenders []int }{
-		"one host":  {[]int{0}, []int{0, 0, 0}},
-		"six hosts": {[]int{0, 1, 2}, []int{3, 4, 5}},
+	for name, layout := range map[string]contestLayout{
+		// A missing grace period shows only if the lease outlasts the restart of the servers.
+		"one host":  {[]int{0}, []int{0, 0, 0}, 12 * time.Second},
+		"six hosts": {[]int{0, 1, 2}, []int{3, 4, 5}, tier.Pick(shortLease, shortLease, 12*time.Second)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			seed := tier.Seed()
 			t.Logf("seed %d", seed)
-			c := newContest(t, seed, layout.servers, layout.contenders)
+			c := newContest(t, seed, layout)
 			faults := slices.Clone(lockFaults[:4])
 			if tier.Current() == tier.Long {
 				faults = slices.Repeat(lockFaults, 4)
@@ -147,10 +149,17 @@ func TestLockContest(t *testing.T) {
 	}
 }
 
-// newContest starts the servers. servers and contenders hold the numbers of their hosts.
-func newContest(t *testing.T, seed uint64, servers, contenders []int) *contest {
-	c := &contest{t: t, dir: t.TempDir(), random: rand.New(rand.NewPCG(seed, 0)), servers: make([]*proctest.Process, len(servers)),
-		current: make([]*contender, len(contenders))}
+// contestLayout configures a contest.
+type contestLayout struct {
+	servers, contenders []int // the numbers of their hosts
+	lease               time.Duration
+}
+
+// newContest starts the servers.
+func newContest(t *testing.T, seed uint64, layout contestLayout) *contest {
+	servers, contenders := layout.servers, layout.contenders
+	c := &contest{t: t, dir: t.TempDir(), lease: layout.lease, random: rand.New(rand.NewPCG(seed, 0)),
+		servers: make([]*proctest.Process, len(servers)), current: make([]*contender, len(contenders))}
 	c.check(os.WriteFile(filepath.Join(c.dir, "log"), nil, 0o600))
 	all := hosts(t, slices.Max(contenders)+1)
 	var peers []string
@@ -181,7 +190,7 @@ func (c *contest) check(err error) {
 
 func (c *contest) startServer(i int) {
 	h := c.serverHosts[i]
-	cmd := h.command("lockserver", "contest", shortLease.String()) // "mosaik node" has a grace period of 32 s
+	cmd := h.command("lockserver", "contest", c.lease.String()) // "mosaik node" has a grace period of 32 s
 	if tier.Current() == tier.Long {
 		cmd = h.command("mosaik", "node", "contest", "--lock", "l", "--in-memory", "--log", "error")
 	}
@@ -220,7 +229,7 @@ func (c *contest) replenish() {
 		if c.current[i] != nil && !chans.Ready(c.current[i].Exited()) {
 			continue
 		}
-		cmd := h.command("mosaik", "lock", "contest", "l", "--join", "--lease", shortLease.String(), "--", "sh", "-c", contenderScript)
+		cmd := h.command("mosaik", "lock", "contest", "l", "--join", "--lease", c.lease.String(), "--", "sh", "-c", contenderScript)
 		cmd.Dir, cmd.Env = c.dir, append(slices.Clone(cmd.Env), fmt.Sprint("RUN=", len(c.all)))
 		next := &contender{Process: proctest.Start(c.t, cmd, h.enter()), run: len(c.all), host: i}
 		c.t.Cleanup(func() { c.finish(next) })

@@ -80,8 +80,9 @@ func TestEarlyJoinerOutlivesCreator(t *testing.T) {
 	network := t.TempDir()
 	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--join", "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
 	proctest.MustRun(t, exec.Command("mosaik", "status", network, "--wait", proctest.Timeout.String()))
-	proctest.MustRun(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
+	creator := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
 	holder.Expect("up")
+	creator.Signal(syscall.SIGTERM) // It may be waiting behind the holder.
 	expectKeepsLock(t, holder)
 }
 
