@@ -97,7 +97,7 @@ func TestNightlyLockOnThreeHosts(t *testing.T) {
 		cmd := h.command("env", "MOSAIK_MEMBERS=3", "mosaik", "lock", "shop", "nightly", flag, "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput)
 		return proctest.Start(t, cmd, h.enter(), proctest.MergeStderr())
 	}
-	const needsServers = `a lock across hosts needs servers.*"mosaik node shop --lock nightly --members 3 --data DIR"`
+	const needsServers = `a lock across hosts needs servers.*"mosaik node shop --lock nightly --members 3 --data mosaik-data"`
 
 	// A silent peer may be a server, so the command waits for it, but says at once what is missing.
 	waiting := start(all[1], "--wait=10m")

@@ -88,7 +88,10 @@ func hasSilentSeed(net *mosaik.Network) bool {
 
 // noServerError explains that the lock needs servers.
 func noServerError(lock *locker) error {
-	server := diagnose.Command("node %s --"+lock.kind().Name+" %s --members 3 --data DIR", lock.network, lock.name)
+	server := diagnose.Command("node %s --lock %s --members 3 --data mosaik-data", lock.network, lock.name)
+	if lock.key != "" {
+		server = diagnose.Command("node %s --keyedlock %s --members 3 --data mosaik-data", lock.network, lock.name)
+	}
 	return fmt.Errorf("a lock across hosts needs servers, and no reachable server has the lock %q; run %s on three hosts, "+
 		"and pass --join to wait for servers that are down", lock.name, server)
 }
