@@ -5148,7 +5148,8 @@ async function readToken(path) {
 }
 function tokenIn(line) {
   const token = tokenLine.exec(line)?.[2] ?? "";
-  const mayBeBase64 = hasBothCases(token) || opensslBase64.test(token);
+  const isCommentedOut = token.startsWith("//") && [1, 2].includes(token.length % 4);
+  const mayBeBase64 = (hasBothCases(token) || opensslBase64.test(token)) && !isCommentedOut;
   return token.length >= minTokenLength && (mayBeBase64 || !decorated.test(token)) ? token : "";
 }
 function isUnmistakable(token) {
