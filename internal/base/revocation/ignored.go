@@ -21,6 +21,7 @@ import (
 // It is safe for concurrent use.
 type ignored struct {
 	lines      map[int]string // the lines that notice searches, in lower case and without comments
+	plainLines map[string]int // the number of each line that is only a generated id, by that id in lower case
 	tokenLines []int          // lines with a token that is damaged or has no id
 
 	mu      sync.Mutex // guards idLines
@@ -34,16 +35,20 @@ var (
 	idCandidate = regexp.MustCompile(tokentext.UUID + `|[[:alnum:]]{10,}`)
 	// ownID matches the token ids of package jwt, and full node ids.
 	ownID = regexp.MustCompile(`^(?:[A-Z2-7]{26}|[[:xdigit:]]{64})$`)
+	// wholeUUID matches the token ids of many identity providers.
+	wholeUUID = regexp.MustCompile(`^` + tokentext.UUID + `$`)
 )
 
 // findIgnored examines a file that revokes the given ids.
 func findIgnored(text []byte, revoked map[string]bool) *ignored {
-	ig := &ignored{lines: make(map[int]string), idLines: make(map[int]bool)}
+	ig := &ignored{lines: make(map[int]string), plainLines: make(map[string]int), idLines: make(map[int]bool)}
 	for number, line := range tokentext.Lines(text) {
-		if ownID.MatchString(line) { // Large files consist of such lines, and notice need not search them.
+		line = strings.TrimSpace(withoutComment(line))
+		// Large files consist of such lines, which are too many to search for each validation.
+		if ownID.MatchString(line) || wholeUUID.MatchString(line) {
+			ig.plainLines[strings.ToLower(line)] = number
 			continue
 		}
-		line = withoutComment(line)
 		ig.lines[number] = strings.ToLower(line)
 		_, rest := cutTokens(line)
 		switch words := strings.FieldsFunc(rest, isSeparator); {
@@ -87,13 +92,20 @@ func (ig *ignored) notice(id string) {
 		mentions = strings.Contains
 	}
 	id = strings.ToLower(id)
+	if number, ok := ig.plainLines[id]; ok { // The line has the id in another case.
+		ig.record(number)
+	}
 	for number, line := range ig.lines {
 		if mentions(line, id) {
-			ig.mu.Lock()
-			ig.idLines[number] = true
-			ig.mu.Unlock()
+			ig.record(number)
 		}
 	}
+}
+
+func (ig *ignored) record(number int) {
+	ig.mu.Lock()
+	defer ig.mu.Unlock()
+	ig.idLines[number] = true
 }
 
 // containsWord reports whether line contains word other than as a part of a longer name, as "worker" is of "worker-2".

@@ -102,6 +102,22 @@ func TestNoIDIsIgnored(t *testing.T) {
 	}
 }
 
+// A line with only a generated id is not searched for each validation, but an id in another case is still reported.
+func TestPlainLines(t *testing.T) {
+	t.Parallel()
+	for written, presented := range map[string]string{first: strings.ToLower(first), strings.ToUpper(uuid): uuid} {
+		for _, layout := range []string{"X", "X # laptop of Ann"} {
+			list, problems := parseLine(t, layout, written)
+			if len(list.ignored.lines) != 0 || !list.Revokes(written) || problems() != "" {
+				t.Errorf("%q with %s: the lines %v are searched; %q", layout, written, list.ignored.lines, problems())
+			}
+			if list.Revokes(presented) || !strings.Contains(problems(), "an id on line 2 ") {
+				t.Errorf("%q with %s, after %s was presented: %q", layout, written, presented, problems())
+			}
+		}
+	}
+}
+
 // Notes, comments and ids that are revoked cause no report.
 func TestNothingToReport(t *testing.T) {
 	t.Parallel()
