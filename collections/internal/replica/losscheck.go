@@ -125,7 +125,7 @@ func (r *Replica) TxnFieldLoss(at LogPosition, c *Command) error {
 		}
 	}
 	if c.HasLargeValue() { // the codec has not set the format yet
-		r.raiseFormat(Format9)
+		r.raiseFormat(max(r.format, Format9))
 	}
 	r.Apply(at, c)
 	return r.probe.err

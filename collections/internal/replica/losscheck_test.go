@@ -177,3 +177,15 @@ func TestTxnFieldLossOfForgottenValues(t *testing.T) {
 		}
 	}
 }
+
+// The check of a large value must follow the rules of the collection's format, which may be higher than the value needs.
+func TestTxnFieldLossKeepsFormat(t *testing.T) {
+	for before, want := range map[Format]Format{Format8: Format9, Format10: Format10} {
+		r, typ := newDeclared(KindTable, 0)
+		r.raiseFormat(before)
+		cmd := NewCommand(typ, Op{Act: Put, Key: "k", Value: Text(make([]byte, maxOpBeforeFormat9+1))})
+		if err := (versionedReplica{t, r}).txnLoss(&cmd); err != nil || r.Format() != want {
+			t.Errorf("a copy in format %d was checked in format %d: %v", before, r.Format(), err)
+		}
+	}
+}
