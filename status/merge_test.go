@@ -87,6 +87,19 @@ func TestMergeNotesDroppedWritesOnce(t *testing.T) {
 	}
 }
 
+// A queue holds jobs if any member knows that.
+func TestMergeHoldsJobs(t *testing.T) {
+	t.Parallel()
+	for _, want := range []bool{false, true} {
+		leader, follower := onlineGroup("leader", a, 1), onlineGroup("follower", a, 1)
+		leader.Collection.Kind, follower.Collection.Kind, follower.Collection.Jobs.HoldsJobs = "queue", "queue", want
+		merged := Merge([]Peer{{ID: a}, {ID: b}}, []Node{report(a, leader, a, b), report(b, follower, a, b)})
+		if got := merged.Groups[0].Collection.Jobs.HoldsJobs; got != want {
+			t.Errorf("HoldsJobs is %v, and the follower reports %v", got, want)
+		}
+	}
+}
+
 func TestMergeNotesEachConflictOnce(t *testing.T) {
 	t.Parallel()
 	withRival := func(role, rival string) Group {

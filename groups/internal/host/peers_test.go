@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -43,5 +44,29 @@ func TestProcessExitReportsNonces(t *testing.T) {
 	}
 	if len(*g.loop.processes) > maxPeerProcesses {
 		t.Errorf("%d processes are remembered", len(*g.loop.processes))
+	}
+}
+
+// A member without a bond may run any release, and a peer with a bond may join.
+func TestMembersSupport(t *testing.T) {
+	t.Parallel()
+	self, member, joiner := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
+	current := BondInfo{Peer: member, Version: 20}
+	for name, c := range map[string]struct {
+		bonds        []BondInfo
+		online, want bool
+	}{
+		"an upgraded member":  {[]BondInfo{current}, true, true},
+		"an older member":     {[]BondInfo{{Peer: member, Version: 19}}, true, false},
+		"an unreached member": {nil, true, false},
+		"an older joiner":     {[]BondInfo{current, {Peer: joiner, Version: 19}}, true, false},
+		"an offline group":    {[]BondInfo{current}, false, false},
+	} {
+		g, s := new(Group), &State{Bonds: c.bonds}
+		g.cfg.Engine.Self, s.Online, s.Members = self, c.online, []core.Member{{Peer: self}, {Peer: member}}
+		g.state.current.Store(s)
+		if got := g.MembersSupport(20); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }
