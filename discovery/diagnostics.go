@@ -81,7 +81,7 @@ func (c ContactStatus) problem() reason.Reason {
 	case closed.Code == link.CodeDifferentNetwork:
 		return reason.New(status.CodeNetworkMismatch, name+" "+otherNetworkNote)
 	case closed.Code == link.CodeBadProof:
-		return reason.New(status.CodeSecretMismatch, name+" has another network secret: all nodes need the same secret, or none")
+		return reason.New(status.CodeSecretMismatch, name+" has another network secret: all nodes need the same MOSAIK_SECRET, or none")
 	case closed.Code == link.CodeSupplanted:
 		return reason.New(status.CodeDuplicateKey, name+" rejects this node: another node runs with this node's key")
 	case closed.Remote:

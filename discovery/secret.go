@@ -179,5 +179,5 @@ func mismatchNote(n int) string {
 	default:
 		text += " are"
 	}
-	return text + " rejected: another network secret; all nodes need the same secret, or none"
+	return text + " rejected: another network secret; all nodes need the same MOSAIK_SECRET, or none"
 }

@@ -61,15 +61,19 @@ func (c *member) convertFor(ctx context.Context, p *proposal) error {
 // format10Version is the first protocol version whose nodes know replica.Format10.
 const format10Version = 20
 
-// exemptInternalSources raises a collection to replica.Format10 before a write, if it is near the limit of sources. That is long before the
-// format matters, so concurrent writes need not wait. The format rules out a rollback, so other collections do not get it.
+// format10Sources is the number of sources from which a collection needs replica.Format10. It leaves room for the internal sources and for
+// the writes in flight.
+const format10Sources = replica.MaxSources - 1536
+
+// exemptInternalSources raises a collection to replica.Format10 before a write, if it is near the limit of sources. The format rules out a
+// rollback, so other collections do not get it.
 //
 // A member of v0.15 would skip the command, and then reject sources that the others accept. The collection therefore keeps its format while
 // a member may run that release.
 func (c *member) exemptInternalSources(ctx context.Context, p *proposal) error {
 	i := c.instance
 	mayAddSource := p.kind != control && p.kind != receivedPush
-	needsFormat := mayAddSource && isNearSourceLimit(int(i.sources.Get())) && !i.hasFormat(replica.Format10)
+	needsFormat := mayAddSource && i.sources.Get() >= format10Sources && !i.hasFormat(replica.Format10)
 	if !needsFormat || !bridge.Groups.MembersSupport(c.group, format10Version) {
 		return nil
 	}

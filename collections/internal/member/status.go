@@ -131,12 +131,9 @@ func droppedResultsNote(n uint64) string {
 	return fmt.Sprintf("the queue has dropped %d results before their time, because they exceeded the policy's size limit", n)
 }
 
-// isNearSourceLimit reports whether n sources are at least three quarters of the limit.
-func isNearSourceLimit(n int) bool { return n >= replica.MaxSources*3/4 }
-
-// sourcesNote warns of the limit on sources. It is empty unless the collection is near that limit.
+// sourcesNote warns of the limit on sources. It is empty while the collection has less than three quarters of them.
 func sourcesNote(n int) string {
-	if !isNearSourceLimit(n) {
+	if n < replica.MaxSources*3/4 {
 		return ""
 	}
 	return fmt.Sprintf("the collection has %d of at most %d sources; delete those whose producers have finished", n, replica.MaxSources)

@@ -112,7 +112,7 @@ func (l *loop) knownObstacles(local []core.LocalNode) (_ []core.Obstacle, unreac
 			continue
 		}
 		add(bootstrap.RejectedPeer, status.CodeSecretMismatch,
-			"peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
+			"peer %s of this network is rejected: another network secret; all nodes need the same MOSAIK_SECRET, or none", peer)
 	}
 	for _, c := range unanswered {
 		if c.Refusal() != "" && !explained[c.Addr.ID] {

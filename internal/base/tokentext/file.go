@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -19,7 +20,8 @@ var ErrOnlyComments = errors.New(`it has no token, only comments; "openssl rand 
 
 // Tokens returns the tokens of a file, one per line and optionally in quotes. It fails if [input.Decode] does, if there is no
 // token, or if one of the [Lines] is not a token. A single token needs minLength characters. Each of several tokens must have
-// the form of a generated token, so that a label gives no access. The error omits the text of the line, which may be a secret.
+// the form of a generated token, so that a label gives no access. A token that is commented out counts too. The error omits the
+// text of the line, which may be a secret.
 func Tokens(text []byte, minLength int) (tokens []string, err error) {
 	if text, err = input.Decode(text); err != nil {
 		return nil, err
@@ -34,7 +36,7 @@ func Tokens(text []byte, minLength int) (tokens []string, err error) {
 	if tokens == nil {
 		return nil, errors.New(`it has no token; "openssl rand -hex 32" generates one`)
 	}
-	several, rule := len(tokens) > 1, fmt.Sprintf("a token is a random string of at least %d letters, digits and -._~+/", minLength)
+	several, rule := len(tokens) > 1 || hasCommentedToken(text), fmt.Sprintf("a token is a random string of at least %d letters, digits and -._~+/", minLength)
 	if several {
 		rule = "in a file with several entries, a token is a UUID, a JWT, or a random string of at least 32 hexadecimal or Base64 characters"
 	}
@@ -44,6 +46,15 @@ func Tokens(text []byte, minLength int) (tokens []string, err error) {
 		}
 	}
 	return tokens, nil
+}
+
+// hasCommentedToken reports whether a comment consists of a generated token. A note about its revocation must not become the only token.
+func hasCommentedToken(text []byte) bool {
+	return slices.ContainsFunc(strings.Split(lineEnds.Replace(string(text)), "\n"), func(line string) bool {
+		comment, isComment := strings.CutPrefix(strings.TrimFunc(line, isPadding), "#")
+		token := unquote(strings.TrimSpace(comment))
+		return isComment && isToken(token) && isUnmistakable(token)
+	})
 }
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")

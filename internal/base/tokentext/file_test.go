@@ -103,3 +103,12 @@ func TestGeneratedTokens(t *testing.T) {
 		check(t, append([]byte{0xfb, 0xff}, random[2:]...)) // The Base64 starts with "+/".
 	})
 }
+
+func TestLabelBesideCommentedToken(t *testing.T) {
+	const label = "leaked-2027-01-10"
+	for comment, isEntry := range map[string]bool{"#" + sample: true, ` # "` + sample + `"`: true, "# shop": false, "# " + strings.Repeat("/", 40): false} {
+		if got, err := Tokens([]byte(label+"\r\n"+comment), 16); (err != nil) != isEntry {
+			t.Errorf("%q: got %q, %v", comment, got, err)
+		}
+	}
+}
