@@ -129,3 +129,18 @@ func TestNightlyLockOnThreeHosts(t *testing.T) {
 	}
 	expectKeepsLock(t, holder)
 }
+
+// TestWaitEndsBesideStoppedHolder checks that --wait also limits a command whose replica cannot synchronize.
+func TestWaitEndsBesideStoppedHolder(t *testing.T) {
+	t.Parallel()
+	network := t.TempDir()
+	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--", "sh", "-c", holdUntilInput))
+	holder.Expect("up")
+	holder.Signal(syscall.SIGSTOP)
+	defer holder.Signal(syscall.SIGCONT)
+	waiter := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--wait", "1s", "true"), proctest.MergeStderr())
+	// The warning follows ten seconds of waiting, so it shows a delay without a bound on the speed of this host.
+	if code := waiter.ExitCode(); code != exitLockTaken || strings.Contains(waiter.Output(), "local reads may miss existing data") {
+		t.Errorf("the waiter exited with %d:\n%s", code, waiter.Output())
+	}
+}

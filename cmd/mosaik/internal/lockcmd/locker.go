@@ -94,7 +94,12 @@ func (l *locker) openReplica(observer bool) error {
 
 func (l *locker) useReplica(r jsoncollection.Handle, holder func() (string, bool)) {
 	l.handle = r
-	l.holder = func(context.Context) (string, bool) { return holder() }
+	l.holder = func(context.Context) (string, bool) {
+		if !r.Status().Online { // The first read of a new replica would wait beyond --wait.
+			return "", false
+		}
+		return holder()
+	}
 	l.state = func() (bool, string) {
 		s := r.Status()
 		return s.Online, s.Reason
