@@ -83,7 +83,25 @@ func (s *Supervisor) RunLeased(child *exec.Cmd, lease Lease, signals <-chan os.S
 		received[<-signals] = true
 	}
 	if !exitedNormally(child.ProcessState, received) {
-		report(t.end())
+		report(t.endLeased(lease, deadline))
 	}
 	return err
+}
+
+// endLeased is like end, but passes the renewals of the lease on to the watchdog, which would otherwise interrupt the cleanup
+// at deadline.
+func (t *tree) endLeased(lease Lease, deadline time.Time) error {
+	ended := make(chan error, 1)
+	go func() { ended <- t.end() }()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-lease.Done:
+			return <-ended
+		case <-time.After(nextCheck(deadline)):
+			deadline = lease.deadline()
+			t.extend(deadline)
+		}
+	}
 }

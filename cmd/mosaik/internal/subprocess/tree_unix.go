@@ -18,7 +18,7 @@ import (
 // It lists the marks of all enclosing commands.
 const markEnv = "MOSAIK_COMMAND_IDS"
 
-// tree is a running command with its descendants. It is not safe for concurrent use.
+// tree is a running command with its descendants. It is not safe for concurrent use, except that extend may run during end.
 type tree struct {
 	*family
 	supervisor *Supervisor
