@@ -179,6 +179,20 @@ func TestFirstReadWithoutOtherMembers(t *testing.T) {
 	})
 }
 
+// A seed that has not responded yet may have the data, so the end of the first round of discovery does not end the wait.
+func TestFirstReadWaitsForSilentSeed(t *testing.T) {
+	simulate(t, func(t *testing.T, net *testnet.Sim, _ *warnings) {
+		must(must(collections.NewSet[string](net.Node(0), "banned")).Add(t.Context(), "eve"))
+		net.Partition([]int{0, 1})
+		late := net.Add(mosaik.WithPeers(net.Node(0).Addr().Addrs[0]))
+		time.Sleep(time.Minute)
+		set := must(collections.NewSetReader[string](late, "banned"))
+		if d := took(func() { set.Has("eve") }); d != limit {
+			t.Errorf("the read took %v, want %v", d, limit)
+		}
+	})
+}
+
 // openCutOff opens a replica whose node knows of the other member, but cannot reach it.
 func openCutOff(t *testing.T, net *testnet.Sim) *collections.Set[string] {
 	must(must(collections.NewSet[string](net.Node(0), "banned")).Add(t.Context(), "eve"))

@@ -76,3 +76,18 @@ func TestFamilyHasExactlyTheDescendants(t *testing.T) {
 		})
 	})
 }
+
+// TestFamilyIgnoresReusedGroup checks that a stranger's process group is spared if it has got the id of the command's group
+// between two scans.
+func TestFamilyIgnoresReusedGroup(t *testing.T) {
+	t.Parallel()
+	const reused = 1 << 24
+	strangers := []process{
+		{identity: identity{reused, 5}, parent: 1, group: reused},
+		{identity: identity{reused + 1, 6}, parent: reused, group: reused},
+	}
+	f := newFamily(origin{Pid: reused, Start: 2})
+	if found := f.update(strangers, func(int) bool { return false }); len(found) > 0 || len(f.groups) > 0 {
+		t.Errorf("the family has the processes %v and the groups %v", found, f.groups)
+	}
+}
