@@ -82,6 +82,8 @@
 // was committed before the call. The caller owns the returned values and may modify them, unless the handle has the option
 // [ShareValues]. The reads of a client are linearizable, unless their context comes from [WithStaleReads].
 //
+// The first reads of a new replica wait for its data, for up to ten seconds; see [groups.Group.Query].
+//
 // [MapReader.Watch] yields the current entries and then each [Change]. [MapReader.WatchPrefix] watches only the keys
 // with a prefix.
 //

@@ -46,8 +46,9 @@ type Consistency uint8
 
 const (
 	// Weak reads the local state without contacting other members, so it also works offline. It waits only while the
-	// state machine is busy or replays the stored log. The result may be arbitrarily stale, but is never older than a result
-	// that this member has returned since it started.
+	// state machine is busy or replays the stored log, and for up to ten seconds while a new member synchronizes; see
+	// [Group.Query]. The result may be arbitrarily stale, but is never older than a result that this member has returned since
+	// it started.
 	Weak Consistency = iota
 	// Strong reads are linearizable: the result reflects every command that was acknowledged to any caller before the
 	// query started. The member requests a read index from the leader, which confirms its leadership with a quorum
