@@ -79,7 +79,7 @@ func RevokedFile(path string) Option {
 }
 
 // List is a mutable set of revoked peer ids and token ids, such as a *collections.Set[string]. Its methods must be safe
-// for concurrent use and must not block.
+// for concurrent use. The check of a ticket waits for them.
 type List[Version comparable] interface {
 	Has(id string) bool
 	Version() Version // Version returns a different value after each change.
@@ -90,9 +90,9 @@ type List[Version comparable] interface {
 //	revoked, err := collections.NewSet[string](net, "revoked tickets")
 //	valid, err := jwt.NewValidator(jwt.KeyFile("keys.json"), jwt.Audience("orders"), jwt.Revoked(revoked))
 //
-// Changes to the list apply within a second, and revoked peers are disconnected. A replicated set is empty on a node
-// that has just started. Wait until the set is online before using the validator; otherwise revoked peers can connect
-// in the meantime.
+// Changes to the list apply within a second, and revoked peers are disconnected. A replicated set is empty on a new node
+// that cannot synchronize it within ten seconds. Wait until the set is online before using the validator; otherwise revoked
+// peers can connect in that case.
 //
 // The option can be repeated. The list is not part of the validator's signature.
 func Revoked[Version comparable](list List[Version]) Option {

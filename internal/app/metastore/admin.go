@@ -339,7 +339,7 @@ func (s *Store) awaitClosed(ctx context.Context, m *recordMap, key Key) {
 // group, if it has one, must not be used.
 func (s *Store) Lookup(key Key) (exists, deleted bool) {
 	v := s.view.Load()
-	if v.records == nil || v.records.Version() == 0 { // the first read of a new replica would wait
+	if v.records == nil || v.isNew || v.records.Version() == 0 { // a store can have the map without any state
 		return false, false
 	}
 	switch r, _ := v.records.Get(key.mapKey()); r.State {

@@ -95,6 +95,8 @@ type Store struct {
 // view is an immutable description of the local replica of the map. It is replaced after every change.
 type view struct {
 	records *recordMap // nil while the map is not open
+	// isNew is set until a replica that was not stored has caught up for the first time. Reading it would wait for that.
+	isNew bool
 	// synced is set once the replica has caught up. A replica below version has since been reset, and is replaying.
 	synced  bool
 	version collections.Version
@@ -248,12 +250,13 @@ func (s *Store) awaitNeed(ctx context.Context, ignored []id.PeerID) bool {
 // follow publishes a view after each change of the map. It returns nil if the map should be closed, because no node has
 // bootstrapped it. A stored map is never absent, and stays open.
 func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) error {
-	s.publish(view{records: records})
+	isNew := !stored
+	s.publish(view{records: records, isNew: isNew})
 	for lastUse := time.Now(); ; {
 		syncCtx, cancel := roundtrip.WithTimeout(ctx, s.net, syncTimeout+diskAllowance(records, timeouts.ReadDefinitions))
 		err := records.Strong(syncCtx)
 		if err == nil {
-			err = s.followChanges(ctx, records)
+			isNew, err = false, s.followChanges(ctx, records)
 		} else if failed := records.Status().Group.Failed; failed != nil || errors.Is(err, groups.ErrClosed) {
 			err = errors.Join(failed, err)
 		} else {
@@ -270,7 +273,7 @@ func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) err
 			s.historySeen.Store(true)
 			s.RequireMap() // it still exists when the peers that have it stop
 		}
-		s.publish(view{records: records, absent: absent, checked: checked})
+		s.publish(view{records: records, isNew: isNew, absent: absent, checked: checked})
 		if s.waiting.Load() > 0 {
 			lastUse = time.Now()
 		} else if time.Since(lastUse) > abandonAfter {
