@@ -27,7 +27,7 @@ func TestSecretMismatchBelongsToOneRun(t *testing.T) {
 func TestSecretMismatchesAreBounded(t *testing.T) {
 	tier.Need(t, tier.CI, "it is slow")
 	synctest.Test(t, func(t *testing.T) {
-		d := &Discovery{mismatches: newMismatchTable(), store: new(store)}
+		d := &Discovery{mismatches: newMismatchTable(), undialed: undialedPeers{peers: newMismatchTable()}, store: new(store)}
 		if d.Note() != "" {
 			t.Errorf("note without mismatches = %q, want none", d.Note())
 		}

@@ -276,7 +276,7 @@ func TestCommandsWithTicket(t *testing.T) {
 	}
 	network.WaitUntil("the error names the missing flag", func() error { return failsWith("--require-ticket", command("queue jobs NET jobs --wait 500ms")) })
 	f.run("ticket", "revoke", f.path("revoked.txt"), peer)
-	f.check(failsWith("is revoked", []string{"ticket", "verify", f.path("cli.jwt"), "--keys", f.path("ops.key.pub"), "--revoked", f.path("revoked.txt")}))
+	f.check(failsWith("is revoked", []string{"ticket", "verify", f.path("cli.jwt"), "--audience", "orders", "--keys", f.path("ops.key.pub"), "--revoked", f.path("revoked.txt")}))
 	network.WaitUntil("the node is rejected", func() error {
 		return failsWith("is revoked", command("queue jobs NET jobs --wait 500ms", requireArgs...))
 	})

@@ -98,9 +98,15 @@ func (e *exportElement) parsePlain(line []byte) bool {
 	return true
 }
 
-// WriteExport writes rows, which belong to the snapshot f.
-func (c *Collection) WriteExport(ctx context.Context, w io.Writer, f *replica.Frozen, rows iter.Seq[replica.Change]) error {
-	s, out := f.Schema(), bufio.NewWriter(w)
+// ExportedJobs describes the jobs of a queue's snapshot by key.
+type ExportedJobs interface {
+	Job(key string) replica.Job
+	MayHaveSteps(key string) bool
+}
+
+// WriteExport writes the rows of a snapshot. jobs is used only for a queue.
+func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Schema, rows iter.Seq[replica.Change], jobs ExportedJobs) error {
+	out := bufio.NewWriter(w)
 	enc := json.NewEncoder(out)
 	enc.SetEscapeHTML(false)
 	h := exportHeader{Collection: c.Kind.Name, Name: c.Name, Keys: s.Key}
@@ -119,8 +125,8 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, f *replica.Fr
 		e, err := conv.element(c.Kind, &x)
 		if err == nil {
 			if c.Kind.Prioritized {
-				e.setJob(f.Queue().Job(x.Key).AsOf(now))
-				e.Steps = f.Queue().MayHaveSteps(x.Key)
+				e.setJob(jobs.Job(x.Key).AsOf(now))
+				e.Steps = jobs.MayHaveSteps(x.Key)
 			}
 			err = enc.Encode(e)
 		}

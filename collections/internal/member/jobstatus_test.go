@@ -58,7 +58,7 @@ func TestNodeStatusSummarizesJobs(t *testing.T) {
 		check(nil, err)
 		time.Sleep(time.Minute)
 		got := summary("open")
-		want := status.JobSummary{Managed: true, Ready: 2, Taken: 1, Failed: 1, FailedAttempts: 1,
+		want := status.JobSummary{Managed: true, HoldsJobs: true, Ready: 2, Taken: 1, Failed: 1, FailedAttempts: 1,
 			OldestReady: got.OldestReady, LastError: got.LastError, LastErrorAt: got.LastErrorAt}
 		if got != want || got.OldestReadyAge().Truncate(10*time.Second) != time.Minute || got.LastErrorAt.IsZero() ||
 			!strings.HasPrefix(got.LastError, "line 1 xx") || len(got.LastError) > member.MaxStatusError {

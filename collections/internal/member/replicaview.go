@@ -157,7 +157,11 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if clientopt.IsEphemeralExport(ctx) {
 		rows = f.Rows()
 	}
-	return c.WriteExport(ctx, w, f, rows)
+	var jobs engine.ExportedJobs
+	if c.Kind.Prioritized {
+		jobs = f.Queue()
+	}
+	return c.WriteExport(ctx, w, f.Schema(), rows, jobs)
 }
 
 // Prepare implements eventlog.Role.

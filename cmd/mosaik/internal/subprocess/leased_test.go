@@ -18,7 +18,8 @@ func TestLateRenewalDoesNotCount(t *testing.T) {
 	const first = 100 * time.Millisecond
 	calls := 0
 	lease := Lease{Remaining: func() time.Duration {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			return first
 		}
 		time.Sleep(2 * first) // This stands for a pause of the process.
