@@ -30,6 +30,7 @@ type cluster struct {
 	dir         string
 	artifactDir string // artifact directory
 	startTime   time.Time
+	hostStart   time.Duration // startTime as a hostTime
 	nodes       []*node
 	topology    topologyLog
 
@@ -51,7 +52,8 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 	t.Helper()
 	c := &cluster{
 		t: t, name: fmt.Sprintf("%s %x", t.Name(), rand.Uint64()), durable: durable, settings: set,
-		dir: t.TempDir(), artifactDir: t.ArtifactDir(), startTime: time.Now(), events: make(map[string]int), ran: make(map[uint64]int), names: kindNames[:],
+		dir: t.TempDir(), artifactDir: t.ArtifactDir(), startTime: time.Now(), hostStart: hostTime(),
+		events: make(map[string]int), ran: make(map[uint64]int), names: kindNames[:],
 	}
 	if set.Collections {
 		c.names = collectionNames[:]

@@ -230,15 +230,14 @@ var lockModel = porcupine.Model{
 // checkCollections verifies a client history against the collection models and the final states.
 func (c *cluster) checkCollections(history []*op, final []*groupState) *checkResult {
 	v, end := new(checkResult), time.Since(c.startTime)
-	start := hostTime() - end
 	for group, name := range c.names {
 		mine := slices.DeleteFunc(slices.Clone(history), func(o *op) bool { return o.Group != group })
 		v.checkVersions(name, mine)
 		switch group {
 		case collLock:
-			v.checkLinearizable(name, lockModel, lockHistory(mine, start))
+			v.checkLinearizable(name, lockModel, lockHistory(mine, c.hostStart))
 		case collEphemeral:
-			v.checkEphemeral(name, mine, final[group], start)
+			v.checkEphemeral(name, mine, final[group], c.hostStart)
 		case collJobs:
 			v.checkJobs(name, mine, final[group])
 		case collVec, collQueue:

@@ -106,7 +106,7 @@ func TestCheckCollections(t *testing.T) {
 		{"job completed twice", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1), ends(4, 5, 5), ends(6, 7, 5)}, groupState{}, "completed the same job"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cluster := &cluster{startTime: start, names: collectionNames[:]}
+			cluster := &cluster{startTime: start, hostStart: hostStart, names: collectionNames[:]}
 			final := make([]*groupState, numCollections)
 			for k := range final {
 				final[k] = new(groupState)
@@ -127,8 +127,7 @@ func TestCheckCollections(t *testing.T) {
 func TestLockHeldTimes(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
-	c := &cluster{startTime: time.Now().Add(-time.Hour)}
-	hostStart := hostTime() - time.Hour
+	c := &cluster{startTime: time.Now().Add(-time.Hour), hostStart: hostTime() - time.Hour}
 	for name, x := range map[string]struct {
 		seen  time.Duration // when the lease was last valid; zero means never
 		start time.Duration // start of the release call
@@ -142,14 +141,14 @@ func TestLockHeldTimes(t *testing.T) {
 	} {
 		free := &op{Group: collLock, Command: command{Op: opRelease, Old: 7}, Start: x.start}
 		if x.seen != 0 {
-			free.Value = int64(hostStart + x.seen)
+			free.Value = int64(c.hostStart + x.seen)
 		}
 		if x.err != nil {
 			free.Err = x.err.Error()
 		}
 		w := &workload{c: c, history: []*op{{Group: collLock, Command: command{Op: opAcquire}, Outcome: outcomeOK, Value: 7, End: 500 * ms}, free}}
 		got := w.lockHeldTimes()
-		if first, last := got[0], got[len(got)-1]; first != 500*ms || (last-x.want).Abs() > 50*ms || len(got) > 6 {
+		if first, last := got[0], got[len(got)-1]; first != 500*ms || last != x.want || len(got) > 6 {
 			t.Errorf("%s: held from %v to %v, want to %v", name, first, last, x.want)
 		}
 	}

@@ -213,7 +213,6 @@ func (w *workload) lockHeldTimes() (out []time.Duration) {
 			taken[o.Value] = o
 		}
 	}
-	start := hostTime() - time.Since(w.c.startTime)
 	for _, o := range w.history {
 		from := taken[o.Command.Old]
 		if o.Group != collLock || o.Command.Op != opRelease || from == nil {
@@ -224,7 +223,7 @@ func (w *workload) lockHeldTimes() (out []time.Duration) {
 		case o.Err == errExited.Error():
 			until = o.Start // the client calls release as soon as the process exits
 		case o.Value != 0:
-			until = time.Duration(o.Value) - start // when the holder last saw a valid lease
+			until = time.Duration(o.Value) - w.c.hostStart // when the holder last saw a valid lease
 		}
 		out = append(out, sampleTimes(from.End, until)...)
 	}
