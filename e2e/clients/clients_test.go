@@ -59,9 +59,14 @@ var (
 	node   = client{"node", ".mjs"}
 )
 
-// eachClient runs a test for both clients, in parallel.
+// eachClient runs a test for both clients, in parallel with other tests.
 func eachClient(t *testing.T, test func(*testing.T, client)) {
 	t.Parallel()
+	bothClients(t, test)
+}
+
+// bothClients runs a test for both clients at once.
+func bothClients(t *testing.T, test func(*testing.T, client)) {
 	for _, c := range []client{python, node} {
 		t.Run(c.program, func(t *testing.T) {
 			t.Parallel()

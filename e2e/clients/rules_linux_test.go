@@ -24,8 +24,9 @@ func (s *store) rulesScript(t *testing.T, c client, name string) *proctest.Proce
 	return proctest.Start(t, cmd)
 }
 
+// This test is not parallel, for the same reason as TestNodeBursts.
 func TestRules(t *testing.T) {
-	eachClient(t, func(t *testing.T, c client) {
+	bothClients(t, func(t *testing.T, c client) {
 		names := []string{"lock_waiters", "order_of_waiters", "many_objects", "contended_lock", "slow_link", "full_queues", "many_holders",
 			"late_poll", "canceled_before_poll", "blocked_loop", "stop_cursor"}
 		if c == python {

@@ -11,20 +11,30 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// The JavaScript client behaves well inside a web server. testdata/webserver.mjs describes the cases.
+// The JavaScript client keeps its limits during a burst of calls. testdata/webserver.mjs describes the cases.
+//
+// This test and TestRules are not parallel. They check deadlines during bursts, which the bursts of other tests make up to ten
+// times slower.
+func TestNodeBursts(t *testing.T) {
+	tier.Need(t, tier.CI, "it sends thousands of calls")
+	runWebServerCases(t, "burst", "queue", "distant", "failover", "full_queue", "queued_functions", "probe_with_backlog")
+}
+
+// The JavaScript client behaves well inside a web server.
 func TestNodeInWebServer(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for calls to time out")
 	t.Parallel()
+	runWebServerCases(t, "silent_servers", "slow_failover", "abandoned_write", "framework_error", "iterator_return",
+		"visitors_leave", "update_ttl", "send_alone", "signals", "availability")
+}
+
+// runWebServerCases runs cases of testdata/webserver.mjs in sequence.
+func runWebServerCases(t *testing.T, names ...string) {
 	calls, sockets := "3000", "800" // A busy host causes hedges.
 	if tier.Current() == tier.Long {
 		calls, sockets = "20000", "500"
 	}
-	// The cases run in sequence, because a burst would delay the cases that have short timeouts.
-	for _, name := range []string{
-		"burst", "silent_servers", "queue", "distant", "failover", "slow_failover", "abandoned_write", "framework_error",
-		"iterator_return", "visitors_leave", "update_ttl", "send_alone", "signals", "availability",
-		"full_queue", "queued_functions", "probe_with_backlog",
-	} {
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			gateway := testnet.Loopback(t, 1).Node(0)
 			openFixtures(t, gateway)

@@ -118,9 +118,10 @@ const scenarios = {
     const client = connect(server.address);
     await client.map("texts").put("k", "v");
     const stop = new AbortController();
+    const patient = connect(server.address, { timeout: 600_000 }); // It shares the limits, and its calls outlast the case.
     const flood = (name) =>
       times(400, (i) =>
-        client
+        patient
           .map(name)
           .put(i, 1, { signal: stop.signal })
           .catch((e) => equal(e, stop.signal.reason)),
@@ -213,12 +214,12 @@ const scenarios = {
     const isStuck = (request) => request.url.includes("/stuck");
     const first = await proxy((request) => (frozen || isStuck(request) ? forever : true));
     const second = await proxy((request) => (isStuck(request) ? forever : true));
-    const client = connect([first.address, second.address]);
+    const client = connect([first.address, second.address], { timeout: 600_000 });
     await client.map("texts").put("k", "v");
     for (const get of times(80, () => client.map("stuck").get("k"))) get.catch(() => {});
     await waitUntil(() => second.count(/stuck/) >= 32);
     frozen = true;
-    const signal = AbortSignal.timeout(20_000); // before the stuck calls end
+    const signal = AbortSignal.timeout(40_000); // long before the stuck calls end
     await Promise.all(times(500, () => client.map("texts").get("k", { signal })));
   },
 
