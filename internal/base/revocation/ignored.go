@@ -84,19 +84,23 @@ func looksRandom(s string) bool {
 	return len(s) >= minRandomLength && strings.ContainsFunc(s, unicode.IsDigit)
 }
 
+// minTruncatedLength is the length of the shortest start of an id that counts as a mention. A short node id is a valid entry.
+var minTruncatedLength = len(id.PeerID{}.Short()) + 1
+
 // notice records the lines that mention an id which is not revoked. A generated id also counts inside a word, because
-// appending to a file without a final line break joins two entries.
+// appending to a file without a final line break joins two entries, and without its end, as a narrow table shows it.
 func (ig *ignored) notice(id string) {
 	mentions := containsWord
 	if len(id) >= minRandomLength && idCandidate.FindString(id) == id {
 		mentions = strings.Contains
 	}
+	isGenerated := ownID.MatchString(id) || wholeUUID.MatchString(id)
 	id = strings.ToLower(id)
 	if number, ok := ig.plainLines[id]; ok { // The line has the id in another case.
 		ig.record(number)
 	}
 	for number, line := range ig.lines {
-		if mentions(line, id) {
+		if mentions(line, id) || isGenerated && strings.Contains(line, id[:minTruncatedLength]) {
 			ig.record(number)
 		}
 	}
@@ -131,7 +135,7 @@ func (ig *ignored) problems() (problems []string) {
 	idLines := slices.Sorted(maps.Keys(ig.idLines))
 	ig.mu.Unlock()
 	if len(idLines) > 0 {
-		problems = append(problems, fmt.Sprintf("an id on %s is not revoked: write it alone on a line to revoke it, "+
+		problems = append(problems, fmt.Sprintf("an id on %s is not revoked: write all of it alone on a line to revoke it, "+
 			"or after a # to keep it valid", nameLines(idLines)))
 	}
 	if len(ig.tokenLines) > 0 {

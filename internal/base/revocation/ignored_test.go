@@ -145,3 +145,19 @@ func TestReportNamesTheLines(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestTruncatedID(t *testing.T) {
+	t.Parallel()
+	for _, id := range []string{"QWERTYUIOPASDFGHJKLZ2CVBNM", uuid, node.String()} {
+		for n := minTruncatedLength; n < len(id); n++ {
+			for _, layout := range []string{"X", "X...", "X stolen"} {
+				if list, problems := parseLine(t, layout, id[:n]); list.Revokes(id) || !strings.Contains(problems(), "an id on line 2 ") {
+					t.Errorf("%q with %s: %q", layout, id[:n], problems())
+				}
+			}
+		}
+	}
+	if list, problems := parseLine(t, "X", node.Short()); list.Revokes(node.String()) || problems() != "" {
+		t.Errorf("a short node id: %q", problems())
+	}
+}
