@@ -161,6 +161,20 @@ func TestFirstReadFindsData(t *testing.T) {
 	}
 }
 
+// At 1 Mbit/s and a round trip of 800 ms, the limit still suffices for a small collection.
+func TestFirstReadOnSlowLink(t *testing.T) {
+	simulate(t, func(t *testing.T, net *testnet.Sim, logged *warnings) {
+		net.SetLinks(testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 125_000})
+		for name, r := range reads {
+			r.write(t.Context(), net.Node(0), name)
+			found := false
+			if d := took(func() { found = r.finds(t.Context(), net.Node(1), name) }); !found || logged.Load() != 0 {
+				t.Errorf("%s: found is %v after %v, with %d warnings", name, found, d, logged.Load())
+			}
+		}
+	})
+}
+
 func took(do func()) time.Duration {
 	start := time.Now()
 	do()

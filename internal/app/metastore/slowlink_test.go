@@ -1,6 +1,8 @@
 package metastore
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,4 +21,25 @@ func TestSlowFirstConnection(t *testing.T) {
 			t.Errorf("List returned %v, want one map", all)
 		}
 	}, testnet.Links(testnet.Link{Delay: 400 * time.Millisecond}))
+}
+
+// Requests call Lookup without a deadline, so it must not wait for a new replica that is catching up.
+func TestLookupNeverWaits(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		key := Key{"map", "m"}
+		must(c.stores[0].Create(c.ctx, key, Config{}))(t)
+		for i := range 6 { // The replica gets its first entries long before the last.
+			must(c.stores[0].view.Load().records.Put(c.ctx, fmt.Sprint(i, strings.Repeat("padding", 50_000)), record{}))(t)
+		}
+		c.SetLinks(testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 125_000})
+		s := must(Open(c.Add(mosaik.WithPeers(c.Node(0).Addr().String())), Options{}))(t)
+		go s.List(c.ctx) // opens the replica
+		for exists := false; !exists && c.ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			start := time.Now()
+			if exists, _ = s.Lookup(key); time.Since(start) > 0 {
+				t.Fatalf("Lookup took %v", time.Since(start))
+			}
+		}
+	})
 }
