@@ -16,7 +16,7 @@ const (
 	//
 	//   - the homes, each as the number of the object, the number of its container, and the path;
 	//   - the slices whose arrays are containers, each as the number of an object, the offset in its encoding, the number of the array,
-	//     and the spare capacity; the numbers of the arrays follow those of the objects;
+	//     and the spare capacity; the arrays are numbered after the objects;
 	//   - each object in the linked encoding.
 	linkedFormat = "mosaik state 2\n"
 )

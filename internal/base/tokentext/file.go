@@ -42,7 +42,7 @@ func Tokens(text []byte, minLength int) (tokens []string, err error) {
 	}
 	for i, token := range tokens {
 		if len(token) < minLength || !isToken(token) || several && !isUnmistakable(token) {
-			return nil, fmt.Errorf(`line %d is not a token or a # comment; %s, like the output of "openssl rand -hex 32"`, numbers[i], rule)
+			return nil, fmt.Errorf(`line %d is not a token or a # comment on its own line; %s, like the output of "openssl rand -hex 32"`, numbers[i], rule)
 		}
 	}
 	return tokens, nil

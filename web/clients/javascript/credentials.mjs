@@ -109,7 +109,7 @@ async function readToken(path) {
     const rule = several
       ? "in a file with several entries, a token is a UUID, a JWT, or a random string of at least 32 hexadecimal or Base64 characters"
       : `a token is a random string of at least ${minTokenLength} letters, digits and -._~+/`;
-    const reason = `line ${bad.number} is not a token or a # comment; ${rule}, like the output of "openssl rand -hex 32"`;
+    const reason = `line ${bad.number} is not a token or a # comment on its own line; ${rule}, like the output of "openssl rand -hex 32"`;
     throw invalid("tokenFile", `${prefix}: ${reason}`);
   }
   return entries[0].token;

@@ -104,7 +104,8 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 		case timedOut && o.found() && !rejected && errors.Is(err, collections.ErrAccessDenied) && !strings.Contains(err.Error(), "'s ticket: "):
 			return fmt.Errorf("the %s %q is offline: its programs open it with a different secret or different ticket validators than this command; "+
 				"give their secret in $MOSAIK_COLLECTION_SECRET (after a change also the original one, in $MOSAIK_COLLECTION_FIRST_SECRET), "+
-				"their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
+				"their validators with --require-ticket (after a change also the original ones, with --created-with-ticket), "+
+				"and a ticket with --identity and --ticket", k.Name, c.Name)
 		case timedOut && o.found():
 			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, cmp.Or(conn.Connection().Reason, "no member responded within --wait"))
 		case timedOut && o.nodes == 0:

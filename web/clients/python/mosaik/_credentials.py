@@ -131,7 +131,7 @@ def _read_token(path: str) -> str:
         token = _token_in(line)
         if not token or (several and not _is_unmistakable(token)):
             raise ValueError(
-                f"{prefix}: line {number} is not a token or a # comment; {rule}, "
+                f"{prefix}: line {number} is not a token or a # comment on its own line; {rule}, "
                 'like the output of "openssl rand -hex 32"'
             )
     return _token_in(entries[0][1])
