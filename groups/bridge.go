@@ -59,6 +59,11 @@ func (hooks) MembersSupport(group any, version uint8) bool {
 	return handleOf(group).host.MembersSupport(version)
 }
 
+func (hooks) AllowFormat10(ctx context.Context, group any) error {
+	g := handleOf(group)
+	return g.host.AllowFormat10(ctx, g.done)
+}
+
 func (hooks) Denials(group any) map[PeerID]string { return handleOf(group).denials() }
 
 func (hooks) QuorumSilence(group any) (time.Duration, bool) {

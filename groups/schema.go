@@ -236,7 +236,8 @@ func (s *schema) checkStored(stored []byte) ([]byte, error) {
 	if err := s.checkGuard(storedSchema); err != nil {
 		return nil, err
 	}
-	if storedSchema.description == wire.LargeValues { // a store of v0.14, which has taken the mark for the active type
+	// A release that does not know a mark stores it as the active type, and then stops.
+	if storedSchema.description == wire.LargeValues || storedSchema.description == wire.Format10 {
 		s.guard = storedSchema.guard
 		return s.encode(), nil
 	}

@@ -39,6 +39,9 @@ var Groups interface {
 	// MembersSupport reports whether all other members are connected, and they and all peers that may join support a protocol version.
 	MembersSupport(group any, version uint8) bool
 
+	// AllowFormat10 permanently excludes the nodes of v0.15 from a collection's group. It waits until this member has applied that change.
+	AllowFormat10(ctx context.Context, group any) error
+
 	// Denials returns the peers that reject this node's ticket, with their reasons.
 	Denials(group any) map[id.PeerID]string
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge"
@@ -69,13 +70,16 @@ const format10Sources = replica.MaxSources - 1536
 // rollback, so other collections do not get it.
 //
 // A member of v0.15 would skip the command, and then reject sources that the others accept. The collection therefore keeps its format while
-// a member may run that release.
+// a member may run that release, and excludes that release before the command.
 func (c *member) exemptInternalSources(ctx context.Context, p *proposal) error {
 	i := c.instance
 	mayAddSource := p.kind != control && p.kind != receivedPush
 	needsFormat := mayAddSource && i.sources.Get() >= format10Sources && !i.hasFormat(replica.Format10)
 	if !needsFormat || !bridge.Groups.MembersSupport(c.group, format10Version) {
 		return nil
+	}
+	if err := bridge.Groups.AllowFormat10(ctx, c.group); err != nil {
+		return fault.AsNotApplied(err)
 	}
 	return c.raiseFormat(ctx, replica.Format10)
 }

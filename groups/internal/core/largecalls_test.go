@@ -30,6 +30,8 @@ func TestLeaderAddsRequestedMark(t *testing.T) {
 	for _, x := range []struct{ requested, want wire.Types }{
 		{before.Add("2").WithLargeValues(), before},
 		{before.WithLargeValues(), before.WithLargeValues()},
+		{before.WithFormat10(), before.WithFormat10()},
+		{before.WithLargeValues(), before.WithFormat10()},
 	} {
 		next := leader.status.Policy
 		next.Types, next.Revision = x.requested, next.Revision+1
@@ -41,23 +43,27 @@ func TestLeaderAddsRequestedMark(t *testing.T) {
 	}
 }
 
-// A leader of v0.15 merges a marked history only into a marked one.
+// A marked history merges only into a marked one.
 func TestLeaderAddsMarkOfRival(t *testing.T) {
 	t.Parallel()
-	for _, marked := range []bool{false, true} {
+	unmarked := func(t wire.Types) wire.Types { return t }
+	for _, mark := range []func(wire.Types) wire.Types{unmarked, wire.Types.WithLargeValues, wire.Types.WithFormat10} {
 		c := typedGroup(t)
 		leader := c.leader()
 		rival := c.start("rival", nil)
 		if !c.runUntil(20*time.Second, func() bool { return rival.status.Policy.Types != "" }) {
 			t.Fatal("the rival has no history")
 		}
-		if marked {
-			rival.eng.policy.Types = rival.eng.policy.Types.WithLargeValues()
+		before := leader.status.Policy.Types
+		rival.eng.policy.Types = mark(rival.eng.policy.Types)
+		isBlocked := rival.eng.policies.mergeBlocker(before) != ""
+		if isBlocked != mark(before).AllowsFormat10() {
+			t.Errorf("the merge of %q into %q is blocked: %v", mark(before), before, isBlocked)
 		}
 		c.bond(leader, rival)
 		c.advance(2 * time.Second)
-		if got := leader.status.Policy.Types.AllowsLargeValues(); got != marked {
-			t.Errorf("the rival's mark is %v, and the leader's is %v", marked, got)
+		if got := leader.status.Policy.Types; got != mark(before) {
+			t.Errorf("the leader's types are %q, want %q", got, mark(before))
 		}
 	}
 }
@@ -69,5 +75,23 @@ func TestHelloHasFlagsForPreviousRelease(t *testing.T) {
 	const want = wire.KeepsApart | wire.PrefersProtected | wire.HasUptime
 	if got := c.followers()[0].eng.peers[c.leader().eng.cfg.Self].hello.Condition; got&want != want {
 		t.Errorf("the hello lacks the flags %#x", want&^got)
+	}
+}
+
+func TestFormat10ExcludesPreviousRelease(t *testing.T) {
+	t.Parallel()
+	c := typedGroup(t)
+	pm, joiner := c.leader().eng.policies, c.followers()[0].eng.cfg.Self
+	unmarked := pm.policy.Types
+	for _, isOld := range []bool{false, true} {
+		if isOld {
+			pm.peers[joiner].condition &^= wire.HasFlags
+		}
+		for types, want := range map[wire.Types]bool{unmarked: true, unmarked.WithFormat10(): !isOld} {
+			pm.policy.Types = types
+			if got := pm.compatible(joiner); got != want {
+				t.Errorf("with the types %q, the peer (old: %v) may join: %v", types, isOld, got)
+			}
+		}
 	}
 }

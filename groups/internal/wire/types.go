@@ -18,12 +18,16 @@ import (
 //	mark:4                           a type in the list: a prefix of its hash, never zero
 //	0:4 length:uvarint description   any other type
 //
-// The list may end with [LargeValues], which is not a type.
+// The list may end with [LargeValues], or with [Format10] and [LargeValues]. These marks are not types.
 type Types string
 
 // LargeValues is a mark that a member of v0.15 requests before it submits a value above 1 MiB to a collection. A leader of that
 // release merges a marked history only into a marked one. Logs and snapshots have stored the mark.
 const LargeValues = "values_above_1MiB"
+
+// Format10 marks the history of a collection before it gets format 10. A node of v0.15 would skip the command that raises the format. It
+// takes this mark for a current type that it cannot decode, so it stops or does not join.
+const Format10 = "collection_format_10"
 
 // Limits of a list of types.
 const (
@@ -79,20 +83,36 @@ func (t Types) Last() (last string) {
 	return last
 }
 
-// largeValuesSuffix is the encoding of LargeValues. No description ends like it, because none has control characters.
-const largeValuesSuffix = string(rune(len(LargeValues))) + LargeValues
+// These are the two ways in which marks end a list. No description ends like them, because none has control characters.
+const (
+	largeValuesSuffix = string(rune(len(LargeValues))) + LargeValues
+	format10Suffix    = string(rune(len(Format10))) + Format10 + largeValuesSuffix
+)
 
-func (t Types) withoutMark() Types { return Types(strings.TrimSuffix(string(t), largeValuesSuffix)) }
+func (t Types) withoutMark() Types {
+	return Types(strings.TrimSuffix(strings.TrimSuffix(string(t), format10Suffix), largeValuesSuffix))
+}
+
+// AllowsFormat10 reports whether the list has the mark [Format10].
+func (t Types) AllowsFormat10() bool { return strings.HasSuffix(string(t), format10Suffix) }
+
+// WithFormat10 returns the list with both marks. An empty list stays empty.
+func (t Types) WithFormat10() Types {
+	if t == "" {
+		return t
+	}
+	return t.withoutMark().add(Format10).add(LargeValues)
+}
 
 // AllowsLargeValues reports whether the list ends with [LargeValues].
 func (t Types) AllowsLargeValues() bool { return t.withoutMark() != t }
 
 // WithLargeValues returns the list with [LargeValues] at its end. An empty list stays empty.
 func (t Types) WithLargeValues() Types {
-	if t == "" {
+	if t == "" || t.AllowsLargeValues() {
 		return t
 	}
-	return t.withoutMark().add(LargeValues)
+	return t.add(LargeValues)
 }
 
 // Has reports whether the list contains the given type.
@@ -104,10 +124,14 @@ func (t Types) Has(description string) bool {
 // Add returns the list with the given type appended as the current type. It drops the oldest types to stay within the
 // limits.
 func (t Types) Add(description string) Types {
-	if t.AllowsLargeValues() {
+	switch {
+	case t.AllowsFormat10():
+		return t.withoutMark().add(description).WithFormat10()
+	case t.AllowsLargeValues():
 		return t.withoutMark().add(description).WithLargeValues()
+	default:
+		return t.add(description)
 	}
-	return t.add(description)
 }
 
 func (t Types) add(description string) Types {
