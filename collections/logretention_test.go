@@ -339,7 +339,29 @@ func TestStopAtDeadLetterAppliesOrFails(t *testing.T) {
 
 		must(plain.Delete(ctx)) // w still believes that the group has the option
 		failFirst()
-		time.Sleep(time.Second) // all members apply that
-		wantRejected(w, "was created again")
+		wantRejected(w, "retry or purge")
+	})
+}
+
+// A member that has not applied the replacement of a group yet passes no item of the new group to such a worker.
+func TestStopAtDeadLetterOnLaggingMember(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, byAccount := t.Context(), collections.OrderBy("Account")
+		l := openPayments(t, net.Node(0), collections.ExpectMembers(1))
+		appendAccounts(t, l, "a")
+		appendAccounts(t, l, "a")
+		w := openPayments(t, net.Node(1), collections.ExpectMembers(1), collections.Observer()).Workers("w", byAccount, collections.StopAtDeadLetter())
+		checkNoError(t, takeOffset(t, w, 1).Return(ctx, 0))
+		time.Sleep(time.Second)
+
+		net.SetLink(0, 1, testnet.Link{Delay: 300 * time.Millisecond})
+		plain := l.Workers("w", byAccount)
+		must(plain.Delete(ctx))
+		checkNoError(t, takeOffset(t, plain, 1).Fail(ctx, collections.Permanent(errors.New("invalid"))))
+		checkNoError(t, takeOffset(t, plain, 2).Return(ctx, 0))
+		_, err := w.Take(ctx, time.Hour)
+		checkRejected(t, err, collections.ErrNotApplied, "retry or purge")
+		takeOffset(t, plain, 2) // the worker has released it
 	})
 }

@@ -68,8 +68,8 @@ func OrderBy(field string) WorkersOption {
 // of 100,000 open items instead.
 //
 // The option is stored in the group until Delete, and applies to all of its workers. It can be added to an existing group while
-// that has no dead letters. Otherwise Take, TakeLease and RunPool fail with [ErrNotApplied] until those are retried or purged. They also
-// fail if another program replaces the group with one that lacks the option.
+// that has no dead letters. Otherwise Take, TakeLease and RunPool fail with [ErrNotApplied] until those are retried or purged. A worker
+// also adds the option to a group that another program has created in its place, or fails. That check takes one linearizable read per claim.
 func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.StopsKeys = true } }
 
 // StartAt sets where a new worker group starts. The default is [Oldest]. It has no effect on an existing group.

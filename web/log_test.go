@@ -272,6 +272,14 @@ func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 		c.want(0, 200, "", "POST logs/c/workers/busy/jobs/batch?order_by=k", `{"worker":"w","take":[1,1]}`)
 		c.want(0, 200, "", "POST logs/c/workers/busy/jobs/batch"+stop, `{"worker":"w","take":[2]}`)
 		c.want(0, 200, `"stop_at_dead_letter":true`, "GET logs/c/workers/busy", "")
+
+		// The first server does not know of this replacement until it has claimed. Its batch releases the item.
+		c.want(1, 200, "", "DELETE logs/c/workers/busy", "")
+		c.want(1, 200, "", "POST logs/c/workers/busy/seek?order_by=k&to=oldest", "")
+		fail("busy", "?order_by=k")
+		c.want(0, 200, `"jobs":[]`, "POST logs/c/workers/busy/jobs/batch"+stop, `{"worker":"w","take":[3]}`)
+		c.want(0, 400, "retry or purge", "POST logs/c/workers/busy/take"+stop, "")
+		c.want(1, 200, `"offset":2,`, "POST logs/c/workers/busy/take?wait=5s", "")
 	})
 }
 

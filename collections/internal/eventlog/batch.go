@@ -68,13 +68,17 @@ func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b c
 		return out, jobqueue.ClaimedBefore(err)
 	}
 	items, err := w.fetchPage(ctx, claims.Jobs, lease, res)
-	if err != nil { // the claims must stay, because a repetition of the batch delivers them
+	// After a rejection, all claims are surplus, and the worker's next request fails. The completions of this batch are applied.
+	if err != nil && !isStopsKeysRejection(err) { // the claims must stay, because a repetition of the batch delivers them
 		return out, jobqueue.ClaimedBefore(err)
 	}
 	// The replicated state does not have the sizes of the items, so the claim cannot stop at the end of the page.
 	surplus := claims.Jobs[len(items):]
 	for _, c := range surplus {
 		w.log.claimer.ReleaseUntried(w.refOf(c), 0)
+	}
+	if len(items) == 0 {
+		return out, nil
 	}
 	complete := w.deliver(ctx, claims.Jobs[:len(items)], items, poll.Ahead.History, accept)
 	// In an ordered group, the completion of each item usually frees another one.

@@ -146,9 +146,7 @@ func (w *workers) open(ctx context.Context) error {
 
 // forget records that the group was deleted. While calls are waiting or a pool is running, it leaves that to the claim loop.
 func (w *workers) forget() {
-	w.log.mu.Lock()
-	delete(w.log.stopsKeysStored, w.name)
-	w.log.mu.Unlock()
+	w.forgetStopsKeys()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.opened = w.opened && (w.calls.Len() > 0 || w.pools > 0)
@@ -161,11 +159,7 @@ func (w *workers) claimCommand(worker string, ahead replica.Lookahead, leases []
 	defer w.mu.Unlock()
 	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, Fresh: w.fresh}
 	w.fresh = false
-	claim := replica.ClaimItemsOp(w.name, worker, &req)
-	if w.options.StopsKeys {
-		claim = replica.RequiringStoppedKeys(claim)
-	}
-	return replica.NewCommand(0, claim)
+	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, worker, &req))
 }
 
 // claimsOf decodes the result of a claim, and logs a loss.

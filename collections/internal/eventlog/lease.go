@@ -84,36 +84,6 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 	return l.awaitJobs(ctx, w, x)
 }
 
-// stopsKeysInterval is the time after which addStopsKeys stores the option again, because the group may have been replaced. Until then,
-// the members reject the claims on a replacement that lacks the option; see replica.RequiringStoppedKeys.
-const stopsKeysInterval = 10 * time.Second
-
-// addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
-// has it. It fails if the group cannot get the option.
-func (w *workers) addStopsKeys(ctx context.Context) error {
-	if !w.options.StopsKeys || time.Since(w.stopsKeysStoredAt()) < stopsKeysInterval {
-		return nil
-	}
-	if _, err := w.create(ctx, w.options.Start); err != nil {
-		return err
-	}
-	l := w.log
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.stopsKeysStored == nil || len(l.stopsKeysStored) >= replica.MaxConsumers {
-		l.stopsKeysStored = make(map[string]time.Time)
-	}
-	l.stopsKeysStored[w.name] = time.Now()
-	return nil
-}
-
-// stopsKeysStoredAt returns when addStopsKeys has last stored the option, or the zero time.
-func (w *workers) stopsKeysStoredAt() time.Time {
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	return w.log.stopsKeysStored[w.name]
-}
-
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.
 var errKeyUsedUp = fault.NotApplied(fmt.Errorf("%w: the job of the idempotency key is settled or lost", fault.ErrLost))
 
@@ -137,6 +107,10 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	clientopt.SetMoreItems(ctx, claims.More)
 	ref = w.refOf(claims.Jobs[0])
 	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version, nil, math.MaxInt)
+	if isStopsKeysRejection(err) {
+		l.claimer.ReleaseUntried(ref, 0)
+		return ref, nil, err
+	}
 	if err != nil {
 		if cmd.Identity == nil { // no repetition will receive the job
 			l.claimer.ReleaseUntried(ref, 0)

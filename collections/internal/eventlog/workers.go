@@ -195,6 +195,11 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 		return replica.ExtendOp(w.refOf(claims[i]), leases[i]), true
 	})
 	defer stop()
+	if w.options.StopsKeys && len(claims) > 0 {
+		if err := w.confirmStopsKeys(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if early != nil && len(claims) > 0 {
 		items = early.wait(claims)
 	}

@@ -24,14 +24,10 @@ func (c *member) admitDeadLetters(ctx context.Context, p *proposal) error {
 			return c.checkDeadLetters(ctx)
 		}
 	case engine.KindLog:
-		claim := &p.command
+		c.withholdItems(&p.command)
 		if n := len(p.batch); n > 0 && p.batch[n-1].StartsWith(replica.ClaimItems) { // a batch ends with its claim
 			p.batch = slices.Clone(p.batch)
-			claim = &p.batch[n-1]
-		}
-		if claim.StartsWith(replica.ClaimItems) {
-			c.withholdItems(claim)
-			return c.checkStopsKeys(ctx, &claim.Do[0])
+			c.withholdItems(&p.batch[n-1])
 		}
 	}
 	return nil
@@ -103,6 +99,9 @@ func blockedNote(n int) string {
 
 // withholdItems empties a claim on a worker group that is blocked by its dead letters. It does not modify the previous cmd.Do.
 func (c *member) withholdItems(cmd *replica.Command) {
+	if !cmd.StartsWith(replica.ClaimItems) {
+		return
+	}
 	claim, blocked := &cmd.Do[0], false
 	c.inspect(func(m *stateMachine) {
 		w := m.data.Log().Workers(string(claim.Key))
@@ -111,25 +110,4 @@ func (c *member) withholdItems(cmd *replica.Command) {
 	if blocked {
 		cmd.Do = []replica.Op{claim.EmptyClaim()}
 	}
-}
-
-// checkStopsKeys fails if a claim relies on the option StopsKeys, and its worker group lacks the option.
-func (c *member) checkStopsKeys(ctx context.Context, claim *replica.Op) error {
-	lacksOption := func() (lacks bool) {
-		c.inspect(func(m *stateMachine) {
-			w := m.data.Log().Workers(string(claim.Key))
-			lacks = w != nil && !w.StopsKeys
-		})
-		return lacks
-	}
-	if !claim.RequiresStoppedKeys() || !lacksOption() {
-		return nil
-	}
-	if err := c.Strong(ctx); err != nil { // the worker may just have stored the option through another member
-		return fault.AsNotApplied(err)
-	}
-	if !lacksOption() {
-		return nil
-	}
-	return fault.Rejected(fmt.Errorf("worker group %q was created again, and does not stop at dead letters; give all its workers that option", string(claim.Key)))
 }

@@ -80,16 +80,6 @@ func (o *Op) EmptyClaim() Op {
 	return empty
 }
 
-// RequiringStoppedKeys marks a ClaimItems whose worker relies on [Workers.StopsKeys]. Replicas ignore the mark, so the member must reject
-// the claim if the group lacks that option.
-func RequiringStoppedKeys(claim Op) Op {
-	claim.At = 1
-	return claim
-}
-
-// RequiresStoppedKeys reports whether the operation is a result of [RequiringStoppedKeys].
-func (o *Op) RequiresStoppedKeys() bool { return o.Act == ClaimItems && o.At != 0 }
-
 // IsUnique reports whether the operation is the Enqueue of a unique job.
 func (o *Op) IsUnique() bool { return o.Act == Enqueue && o.At != 0 }
 
