@@ -158,6 +158,26 @@ func TestOrderByMatchesAnotherCase(t *testing.T) {
 	})
 }
 
+// The status names a misspelled field although the workers keep up, so that no item waits.
+func TestMisspelledOrderByHasANote(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		l := mustOpen[*collections.Log[any]](t)(collections.NewLog[any](net.Node(0), "orders", collections.ExpectMembers(1)))
+		appendObjects(t, l, "account", "a")
+		takeAll(t, l.Workers("right", collections.OrderBy("account")))
+		appendObjects(t, l, "other", "a")
+		if note := l.Status().Note; note != "" {
+			t.Errorf("one item without the field causes the note %q", note)
+		}
+		w := l.Workers("wrong", collections.OrderBy("acount"))
+		for range 2 {
+			jobs, _ := takeAll(t, w)
+			checkNoError(t, w.CompleteLease(t.Context(), jobs[0].Token))
+		}
+		checkNote(t, l.Status(), `"wrong" has items without the field "acount"`)
+	})
+}
+
 func TestKeyThatBlocksAllOthersHasANote(t *testing.T) {
 	tier.Need(t, tier.CI, "it opens 100,000 items")
 	t.Parallel()

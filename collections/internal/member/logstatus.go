@@ -181,6 +181,9 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 		p := &info.Workers[i].Progress
 		measureProgress(v, p, admitted[i], info.Oldest)
 		p.RetentionUsed = retentionUsed(v, p, needed[i], info.Oldest)
+		if w := &info.Workers[i]; w.Note == "" && w.OrderBy != "" && newestItemsLackField(v, w.OrderBy, info.Oldest) {
+			w.Note = missingFieldNote(w.Name, w.OrderBy)
+		}
 	}
 	return info, nil
 }
@@ -203,10 +206,27 @@ func workersNote(w *replica.Workers, x *exchange.WorkersInfo, end uint64) string
 		return fmt.Sprintf("worker group %q has %d dead letters, and drops the oldest beyond %d; retry or purge them, or raise MaxFailed",
 			w.Name, x.Jobs.Failed, x.Policy.MaxFailed)
 	case w.HasWaiting(logread.MissingKey):
-		return fmt.Sprintf("worker group %q has items without the field %q, which share one key and wait for each other", w.Name, w.OrderBy)
+		return missingFieldNote(w.Name, w.OrderBy)
 	default:
 		return ""
 	}
+}
+
+func missingFieldNote(group, field string) string {
+	return fmt.Sprintf("worker group %q has items without the field %q, which share one key and wait for each other", group, field)
+}
+
+// fieldSampleItems is the number of items that newestItemsLackField reads. A single item without the field does not show a wrong name.
+const fieldSampleItems = 4
+
+// newestItemsLackField reports whether none of the newest items has a field. That shows a misspelled name while no item is waiting.
+func newestItemsLackField(v *logread.View, field string, oldest uint64) bool {
+	n := min(v.Next()-oldest, fieldSampleItems)
+	if n == 0 {
+		return false
+	}
+	keys, _, err := v.Keys(field, v.Next()-n, v.Next())
+	return err == nil && !slices.ContainsFunc(keys, func(key uint64) bool { return key != logread.MissingKey })
 }
 
 // measureProgress completes the lag and the loss of a consumer that has not started any item from the offset next on.
