@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 )
 
 // checkInterval is how often await inspects the catalog. It is long enough for a new node to discover its peers.
@@ -115,7 +116,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 			if err != nil {
 				return fmt.Errorf("cannot find the %s %q: %w", k.Name, c.Name, err)
 			}
-			return fmt.Errorf("no program in network %q serves a %s %q: %s", c.Network, k.Name, c.Name, o.alternatives(k.Name))
+			return fmt.Errorf("no program in network %q serves a %s %q: %s%s", c.Network, k.Name, c.Name, o.alternatives(k.Name), k.creationHint(c))
 		case !o.found() && o.nodes > 0 && !logged:
 			logged = true
 			why := fmt.Sprintf("network %q does not have it; %s", c.Network, o.alternatives(k.Name))
@@ -126,6 +127,14 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: %s\n", humanize.Duration(c.Wait), k.Name, c.Name, why)
 		}
 	}
+}
+
+// creationHint returns a clause that tells how to create a missing collection, or an empty string unless the command imports.
+func (k *Kind) creationHint(c Config) string {
+	if !c.imports {
+		return ""
+	}
+	return "; open it in a program, or create it with " + diagnose.Command("collection create %s %s %s", c.Network, k.Name, c.Name)
 }
 
 // maxKeeperSearch limits how long [IsKept] waits for the first round of discovery; see [inspect.Searching].

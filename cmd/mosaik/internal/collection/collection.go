@@ -40,6 +40,8 @@ type Config struct {
 	checkFirstWrite func() (jsonValues bool, err error)
 	// hasFieldNames reports whether those JSON values have the names of Go fields. It may be nil.
 	hasFieldNames func() bool
+	// imports is set by Import, whose target is often a new collection.
+	imports bool
 }
 
 // text is a key or a value encoded as JSON.

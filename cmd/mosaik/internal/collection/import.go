@@ -28,6 +28,7 @@ import (
 //
 // Records, and an export whose values are not strings, declare JSON values in a collection that has no types.
 func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (added, existing int, err error) {
+	c.imports = true
 	if fields == nil {
 		return k.importExport(ctx, c)
 	}
