@@ -134,7 +134,12 @@ func TestEveryNetworkCommandReadsTicket(t *testing.T) {
 		case "web":
 			args = append(args, "--http", "127.0.0.1:0")
 		}
-		if _, err := run(t, args...); err == nil || !strings.Contains(err.Error(), want) {
+		if cmd.Name() == "lock" {
+			err = runAsProgram(t, args...)
+		} else {
+			_, err = run(t, args...)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", cmd.CommandPath(), err, want)
 		}
 	}
@@ -225,7 +230,7 @@ func TestCommandsWithTicket(t *testing.T) {
 	}
 	f.run(command("queue put NET jobs 1 payout 12", requireArgs...)...)
 	mustContain(t, f.run(command("queue jobs NET jobs", requireArgs...)...), "payout")
-	f.run(append(command("lock NET nightly --join --wait 30s", requireArgs...), "--created-with-ticket", "keys="+f.path("ops.key.pub"), "--", os.Args[0], "-test.list=^$")...)
+	f.check(runAsProgram(t, append(command("lock NET nightly --join --wait 30s", requireArgs...), "--created-with-ticket", "keys="+f.path("ops.key.pub"), "--", os.Args[0], "version")...))
 	mustContain(t, f.run(command("call NET echo hello")...), "hello")
 	mustContain(t, f.run(command("peers NET")...), service.ID().Short())
 	publish := rootCommand()

@@ -105,7 +105,7 @@ func main() {
 		if exit.Err != nil {
 			printError(ctx, exit.Err)
 		}
-		os.Exit(exit.Code)
+		exit.Exit()
 	case cli.IsClosedPipe(err):
 		os.Exit(exitBrokenPipe) // silently, like a process killed by SIGPIPE
 	case interrupted:

@@ -127,6 +127,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_COLLECTION_FORMER_SECRET", "`mosaik`", "A second collection secret, or `none`, that the command accepts during a rotation. It requires `MOSAIK_COLLECTION_FIRST_SECRET`."},
 	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
 	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
+	{"MOSAIK_ENCLOSING_LOCKS", "`mosaik lock`", "It sets the variable for its command, so that a nested `mosaik lock` can report that it waits for the same lock."},
 	{"MOSAIK_COMMAND_IDS", "`mosaik lock`, `mosaik serve`", "They set the variable for their command, and [recognize its processes](leases.md#the-processes-of-a-command) by it."},
 	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](../operate/http-access.md) for the HTTP API. An empty value is an error."},
 	{"MOSAIK_WEB_TOKEN_FILE", "clients", "A [token file](security.md#token-files). The clients use its first token, and read it again when a server rejects the token."},
@@ -151,7 +152,7 @@ var exitCodes = []struct {
 	{lockcmd.ExitLockFailed, "`lock`", "The lock could not be acquired for another reason."},
 	{lockcmd.ExitCannotStart, "`lock`", "The child process could not be started."},
 	{lockcmd.ExitNotFound, "`lock`", "The program was not found."},
-	{fmt.Sprintf("%d + n", cli.ExitSignalBase), "`lock`", "Signal n terminated the child process, or interrupted the wait for the lock."},
+	{fmt.Sprintf("%d + n", cli.ExitSignalBase), "`lock`", "Signal n terminated the child process, or interrupted the wait for the lock. After SIGINT, `mosaik lock` dies from that signal, which a shell reports as 130."},
 	{"any", "`lock`", "The exit code of the child process."},
 }
 

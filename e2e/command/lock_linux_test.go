@@ -172,6 +172,19 @@ func TestLockUnderJobControl(t *testing.T) {
 	}
 }
 
+// TestCtrlCEndsLoopAroundLock checks that Ctrl-C ends a bash script, whether its lock command holds the lock or waits for it.
+func TestCtrlCEndsLoopAroundLock(t *testing.T) {
+	t.Parallel()
+	s := startShell(t, map[string]string{
+		"holds": `while :; do $LOCK sed 's/^/got /'; done`,
+		"waits": `while :; do $LOCK true; done`,
+	})
+	s.press("bash holds\none\n", "got one")
+	s.press(ctrlC, "prompt:")
+	s.press("$LOCK bash waits\n", "started under the same lock, which is not reentrant")
+	s.press(ctrlC, "prompt:")
+}
+
 // TestLockSharesTerminal checks that the other processes of a job can use the terminal while the command runs, and afterwards.
 func TestLockSharesTerminal(t *testing.T) {
 	t.Parallel()

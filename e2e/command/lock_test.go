@@ -19,6 +19,9 @@ import (
 // exitLockLost is the documented exit code of "mosaik lock" when the lock is lost.
 const exitLockLost = 123
 
+// shortLease is the lease of the tests that wait for its expiry. It leaves time for an election on a busy host.
+const shortLease = 6 * time.Second
+
 // lockProcess is a "mosaik lock" process that runs a shell script.
 type lockProcess struct {
 	*proctest.Process // nil before start
@@ -68,13 +71,13 @@ func (l *lockProcess) expectExit(code int) {
 // descendants.
 func TestLockForwardsSignals(t *testing.T) {
 	t.Parallel()
-	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP} {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
 			if signal.Ignored(s) {
 				t.Skip("this process and its children ignore the signal, as under nohup")
 			}
-			l := newLockProcess(t, `trap 'echo signaled; [ $((n += 1)) = 2 ] && exit 3' INT TERM HUP; echo up; while :; do sleep 0.05; done`).start()
+			l := newLockProcess(t, `trap 'echo signaled; [ $((n += 1)) = 2 ] && exit 3' INT QUIT TERM HUP; ulimit -c 0; echo up; while :; do sleep 0.05; done`).start()
 			for range 2 {
 				l.Signal(s)
 				l.expectLine("signaled\n")
@@ -84,9 +87,13 @@ func TestLockForwardsSignals(t *testing.T) {
 			if err := os.WriteFile(up, []byte("up\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			l = newLockProcess(t, "tail -f "+up+"; echo no").start()
+			l = newLockProcess(t, "ulimit -c 0; tail -f "+up+"; echo no").start()
 			l.Signal(s)
-			l.expectExit(128 + int(s))
+			if s != syscall.SIGINT {
+				l.expectExit(128 + int(s))
+			} else if err := l.Wait(); l.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != s {
+				t.Errorf("mosaik has not died from the signal: %v", err)
+			}
 		})
 	}
 }
@@ -101,12 +108,10 @@ func TestLockLossTerminatesChild(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const lease = 2 * time.Second
-			l := newLockProcess(t, script, "--lease", lease.String()).start()
+			l := newLockProcess(t, script, "--lease", shortLease.String()).start()
 			l.Signal(syscall.SIGSTOP)
-			time.Sleep(lease) // let the lease expire
-			l.Signal(syscall.SIGCONT)
 			l.expectLine("signaled\n")
+			l.Signal(syscall.SIGCONT)
 			l.expectExit(exitLockLost)
 		})
 	}

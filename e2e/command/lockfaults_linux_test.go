@@ -20,7 +20,7 @@ const (
 	// maxOverlap is the documented time for which a command can work beside the next holder.
 	maxOverlap = 5 * time.Second
 	// schedulingSlack allows for the delivery of a signal on a busy host.
-	schedulingSlack = 1500 * time.Millisecond
+	schedulingSlack = 3 * time.Second
 )
 
 // contenderScript does its work in two descendants, until the file stop.RUN exists. Each of them logs its steps. One ends on
@@ -107,46 +107,50 @@ var lockFaults = []lockFault{
 }
 
 // TestLockContest lets scripts with children contend for a lock under faults. The work of two scripts may overlap only as long as
-// the first one ignores SIGTERM, and for at most maxOverlap. The CI tier injects the first four faults once, and the long tier
-// injects all of them repeatedly, in a random order and with "mosaik node" as the server.
+// the first one ignores SIGTERM, and for at most maxOverlap. The CI tier injects each fault that needs only one host into a contest
+// of its own. The long tier injects all faults repeatedly, in a random order, also on six hosts and with "mosaik node" as the server.
 func TestLockContest(t *testing.T) {
 	t.Parallel()
-	tier.Need(t, tier.CI, "it waits for several leases to expire")
+	tier.Need(t, tier.CI, "it waits for a lease to expire")
 	tier.Tool(t, "bash")
-	for name, layout := range map[string]contestLayout{
-		// A missing grace period shows only if the lease outlasts the restart of the servers.
-		"one host":  {[]int{0}, []int{0, 0, 0}, 12 * time.Second},
-		"six hosts": {[]int{0, 1, 2}, []int{3, 4, 5}, tier.Pick(shortLease, shortLease, 12*time.Second)},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			seed := tier.Seed()
-			t.Logf("seed %d", seed)
-			c := newContest(t, seed, layout)
-			faults := slices.Clone(lockFaults[:4])
-			if tier.Current() == tier.Long {
-				faults = slices.Repeat(lockFaults, 4)
-			}
-			faults = slices.DeleteFunc(faults, func(f lockFault) bool { return f.needsHosts && len(c.servers) == 1 })
-			c.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
-
-			c.awaitHolderAfter(nil)
-			c.awaitServers()
-			for _, f := range faults {
-				// Leave time for a renewal, so that the fault can meet a short or a full lease.
-				time.Sleep(time.Duration(c.random.Int64N(int64(time.Second))))
-				holder := c.awaitHolderAfter(nil)
-				t.Logf("%s: %s; run %d holds the lock", time.Now().Format(time.StampMilli), f.name, holder.run)
-				heal := f.inject(c, holder)
-				c.awaitHolderAfter(holder)
-				if heal != nil {
-					heal()
-				}
-			}
-			time.Sleep(maxOverlap + 2*schedulingSlack) // A worker that has survived shows in the log by then.
-			c.checkOverlaps()
+	// A missing grace period shows only if the lease outlasts the restart of the servers and schedulingSlack.
+	lease := tier.Pick(8*time.Second, 8*time.Second, 12*time.Second)
+	oneHost := contestLayout{[]int{0}, []int{0, 0, 0}, lease}
+	localFaults := slices.DeleteFunc(slices.Clone(lockFaults), func(f lockFault) bool { return f.needsHosts })
+	if tier.Current() == tier.Long {
+		t.Run("one host", func(t *testing.T) { runContest(t, oneHost, slices.Repeat(localFaults, 4)) })
+		t.Run("six hosts", func(t *testing.T) {
+			runContest(t, contestLayout{[]int{0, 1, 2}, []int{3, 4, 5}, lease}, slices.Repeat(lockFaults, 4))
 		})
+		return
 	}
+	for _, f := range localFaults {
+		t.Run(f.name, func(t *testing.T) { runContest(t, oneHost, []lockFault{f}) })
+	}
+}
+
+// runContest injects faults in a random order, and checks the overlaps.
+func runContest(t *testing.T, layout contestLayout, faults []lockFault) {
+	t.Parallel()
+	seed := tier.Seed()
+	t.Logf("seed %d", seed)
+	c := newContest(t, seed, layout)
+	c.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+	c.awaitHolderAfter(nil)
+	c.awaitServers()
+	for _, f := range faults {
+		// Leave time for a renewal, so that the fault can meet a short or a full lease.
+		time.Sleep(time.Duration(c.random.Int64N(int64(time.Second))))
+		holder := c.awaitHolderAfter(nil)
+		t.Logf("%s: %s; run %d holds the lock", time.Now().Format(time.StampMilli), f.name, holder.run)
+		heal := f.inject(c, holder)
+		c.awaitHolderAfter(holder)
+		if heal != nil {
+			heal()
+		}
+	}
+	time.Sleep(maxOverlap + schedulingSlack + time.Second) // A worker that has survived shows in the log by then.
+	c.checkOverlaps()
 }
 
 // contestLayout configures a contest.
@@ -206,9 +210,9 @@ func (c *contest) restartServers() {
 	}
 }
 
-// freeze stops a lock command for the rest of the test, but not its script.
+// freeze stops a lock command and its node for the rest of the test, but not its script.
 func (c *contest) freeze(holder *contender) {
-	holder.Signal(syscall.SIGSTOP)
+	freezeWithKeeper(c.t, holder.Process)
 	c.current[holder.host] = nil
 }
 

@@ -3,6 +3,8 @@ package command
 import (
 	"fmt"
 	"os/exec"
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,9 +19,6 @@ const (
 	exitLockFailed = 125
 )
 
-// shortLease is the lease of the tests that wait for its expiry. It leaves time for an election on a busy host.
-const shortLease = 4 * time.Second
-
 // holdUntilInput is a script that holds the lock until its standard input is closed.
 const holdUntilInput = "echo up; cat"
 
@@ -31,6 +30,73 @@ func expectKeepsLock(t *testing.T, holder *proctest.Process) {
 	holder.Finish()
 }
 
+// awaitMembers waits until the only group of a network has at least n voters.
+func awaitMembers(t *testing.T, network string, n int) {
+	t.Helper()
+	var out string
+	if !eventually(func() bool {
+		out, _ = proctest.Run(t, exec.Command("mosaik", "groups", network))
+		return strings.Count(out, "follower")+strings.Count(out, "leader ") >= n
+	}) {
+		t.Fatalf("the lock does not have %d members:\n%s", n, out)
+	}
+}
+
+// startHolding starts a lock command that runs holdUntilInput.
+func startHolding(t *testing.T, network string, flags ...string) *proctest.Process {
+	args := slices.Concat([]string{"lock", network, "l", "--lease", shortLease.String()}, flags, []string{"--", "sh", "-c", holdUntilInput})
+	return proctest.Start(t, exec.Command("mosaik", args...))
+}
+
+// TestStoppedWaiterHarmsNobody checks that a stopped waiter neither ends the holder's lease nor blocks a later waiter, and that it
+// gets the lock after it has continued.
+func TestStoppedWaiterHarmsNobody(t *testing.T) {
+	t.Parallel()
+	network := t.TempDir()
+	holder := startHolding(t, network)
+	holder.Expect("up")
+	stopped := startHolding(t, network, "--lease=1h")
+	awaitMembers(t, network, 2)
+	stopped.Signal(syscall.SIGSTOP)
+	expectKeepsLock(t, holder)
+	later := startHolding(t, network)
+	later.Expect("up")
+	stopped.Signal(syscall.SIGCONT)
+	awaitMembers(t, network, 2)
+	if stopped.Output() != "" {
+		t.Error("two commands hold the lock")
+	}
+	later.CloseInput()
+	stopped.Expect("up")
+	stopped.CloseInput()
+	stopped.Finish()
+}
+
+// TestStoppedHolderLosesOnlyItsLock checks that a stopped holder passes its key on after its lease, with a higher token, and that the
+// holder of another key is not affected.
+func TestStoppedHolderLosesOnlyItsLock(t *testing.T) {
+	t.Parallel()
+	network := t.TempDir()
+	start := func(key string) (*proctest.Process, uint64) {
+		p := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--key", key, "--lease", shortLease.String(), "--",
+			"sh", "-c", "echo $MOSAIK_LOCK_TOKEN; cat"))
+		token, _ := strconv.ParseUint(p.Next(), 10, 64)
+		return p, token
+	}
+	stopped, first := start("a")
+	other, _ := start("b")
+	stopped.Signal(syscall.SIGSTOP)
+	if _, second := start("a"); second <= first {
+		t.Errorf("the token %d follows %d", second, first)
+	}
+	other.CloseInput()
+	other.Finish()
+	stopped.Signal(syscall.SIGCONT)
+	if code := stopped.ExitCode(); code != exitLockLost {
+		t.Errorf("the stopped holder exited with %d", code)
+	}
+}
+
 // TestHolderOutlivesOtherCommands checks on one host that the command that has created a lock, and all waiters, can go away
 // while another command holds the lock.
 func TestHolderOutlivesOtherCommands(t *testing.T) {
@@ -40,28 +106,16 @@ func TestHolderOutlivesOtherCommands(t *testing.T) {
 			t.Run(fmt.Sprint(flag, " ", signal), func(t *testing.T) {
 				t.Parallel()
 				network := t.TempDir()
-				start := func(flag string) *proctest.Process {
-					return proctest.Start(t, exec.Command("mosaik", "lock", network, "l", flag, "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
-				}
-				awaitMembers := func(n int) {
-					t.Helper()
-					var out string
-					if !eventually(func() bool {
-						out, _ = proctest.Run(t, exec.Command("mosaik", "groups", network))
-						return strings.Count(out, "follower")+strings.Count(out, "leader ") >= n
-					}) {
-						t.Fatalf("the lock does not have %d members:\n%s", n, out)
-					}
-				}
+				start := func(flag string) *proctest.Process { return startHolding(t, network, flag) }
 				creator := start("--join=false")
 				creator.Expect("up")
 				holder := start(flag)
-				awaitMembers(2)
+				awaitMembers(t, network, 2)
 				creator.CloseInput()
 				creator.Finish()
 				holder.Expect("up")
 				waiters := []*proctest.Process{start(flag), start(flag)}
-				awaitMembers(3)
+				awaitMembers(t, network, 3)
 				if code := start("--try").ExitCode(); code != exitLockTaken {
 					t.Errorf("--try exited with %d", code)
 				}
@@ -78,11 +132,12 @@ func TestHolderOutlivesOtherCommands(t *testing.T) {
 func TestEarlyJoinerOutlivesCreator(t *testing.T) {
 	t.Parallel()
 	network := t.TempDir()
-	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--join", "--lease", shortLease.String(), "--", "sh", "-c", holdUntilInput))
+	holder := startHolding(t, network, "--join")
 	proctest.MustRun(t, exec.Command("mosaik", "status", network, "--wait", proctest.Timeout.String()))
-	creator := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "sleep", "2"))
+	creator := startHolding(t, network)
+	awaitMembers(t, network, 2)
+	creator.Signal(syscall.SIGTERM) // It may have the lock, or be waiting behind the holder.
 	holder.Expect("up")
-	creator.Signal(syscall.SIGTERM) // It may be waiting behind the holder.
 	expectKeepsLock(t, holder)
 }
 
@@ -136,8 +191,7 @@ func TestWaitEndsBesideStoppedHolder(t *testing.T) {
 	network := t.TempDir()
 	holder := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--", "sh", "-c", holdUntilInput))
 	holder.Expect("up")
-	holder.Signal(syscall.SIGSTOP)
-	defer holder.Signal(syscall.SIGCONT)
+	freezeWithKeeper(t, holder)
 	waiter := proctest.Start(t, exec.Command("mosaik", "lock", network, "l", "--wait", "1s", "true"), proctest.MergeStderr())
 	// The warning follows ten seconds of waiting, so it shows a delay without a bound on the speed of this host.
 	if code := waiter.ExitCode(); code != exitLockTaken || strings.Contains(waiter.Output(), "local reads may miss existing data") {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
@@ -93,7 +94,7 @@ func TestLockEndsAllProcesses(t *testing.T) {
 		withAndWithoutTerminal(t, name, func(t *testing.T, start func(string, ...string) *lockProcess) {
 			w, lease := workers{t, t.TempDir()}, "1m"
 			if c.signal == syscall.SIGSTOP {
-				lease = "3s"
+				lease = shortLease.String()
 			}
 			l := start(w.script(c.prelude)+"echo $PPID >mosaik; echo $$ >script; echo up; wait", "--lease", lease)
 			pids, target := w.pids(), awaitPid(t, filepath.Join(w.dir, c.target))
@@ -130,24 +131,88 @@ func TestLockSparesProcessesAfterNormalExit(t *testing.T) {
 	}
 }
 
+// helperOf returns the id of the child process that has a name, or zero.
+func helperOf(parent int, name string) (pid int) {
+	paths, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
+	for _, path := range paths {
+		children, _ := os.ReadFile(path)
+		for child := range strings.FieldsSeq(string(children)) {
+			if args, _ := os.ReadFile("/proc/" + child + "/cmdline"); strings.HasPrefix(string(args), name+"\x00") {
+				fmt.Sscan(child, &pid)
+			}
+		}
+	}
+	return pid
+}
+
+// keeperOf returns the process that runs the node of a lock command. It kills that process at the end of the test.
+func keeperOf(t *testing.T, command *proctest.Process) *os.Process {
+	t.Helper()
+	pid := helperOf(command.Pid(), "lock-keeper")
+	if pid == 0 {
+		t.Fatal("mosaik has no keeper")
+	}
+	keeper, _ := os.FindProcess(pid) // It cannot fail on Linux.
+	t.Cleanup(func() { _ = keeper.Kill() })
+	return keeper
+}
+
+// freezeWithKeeper stops a lock command and its node, as a paused container does.
+func freezeWithKeeper(t *testing.T, command *proctest.Process) {
+	t.Helper()
+	mustSignal(t, keeperOf(t, command).Pid, syscall.SIGSTOP)
+	command.Signal(syscall.SIGSTOP)
+}
+
+// TestLockIsLostWithKeeper checks that a command ends if the process that holds its lock is killed or stopped.
+func TestLockIsLostWithKeeper(t *testing.T) {
+	t.Parallel()
+	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
+		t.Run(s.String(), func(t *testing.T) {
+			t.Parallel()
+			l := newLockProcess(t, holdUntilInput, "--lease", shortLease.String()).start()
+			mustSignal(t, keeperOf(t, l.Process).Pid, s)
+			l.expectExit(exitLockLost)
+		})
+	}
+}
+
+// TestNestedLockTerminatesOnce checks that the script of a nested lock receives SIGTERM once.
+func TestNestedLockTerminatesOnce(t *testing.T) {
+	t.Parallel()
+	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		withAndWithoutTerminal(t, s.String(), func(t *testing.T, start func(string, ...string) *lockProcess) {
+			dir := t.TempDir()
+			// The builtin wait runs the trap at once. Otherwise the shell would count two close signals as one.
+			const script = `trap 'echo term' TERM; echo $$ >script; echo up; until [ -e stop ]; do sleep 0.05 & wait; done`
+			if err := os.WriteFile(filepath.Join(dir, "job"), []byte(script), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			l := start(fmt.Sprintf(`cd '%s'; echo $PPID >outer; exec mosaik lock "$PWD" inner --lease 1m sh job`, dir), "--lease", "1m")
+			mustSignal(t, awaitPid(t, filepath.Join(dir, "outer")), s)
+			pid := awaitPid(t, filepath.Join(dir, "script"))
+			if !eventually(func() bool { return strings.Contains(l.Output(), "term") }) {
+				t.Fatal("the script has not received SIGTERM")
+			}
+			time.Sleep(time.Second) // for a second signal
+			if err := os.WriteFile(filepath.Join(dir, "stop"), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			awaitState(t, pid, ended)
+			if n := strings.Count(l.Output(), "term"); n != 1 {
+				t.Errorf("the script has received SIGTERM %d times", n)
+			}
+		})
+	}
+}
+
 // TestLockReplacesWatchdog checks that a command stays watched after its watchdog was killed.
 func TestLockReplacesWatchdog(t *testing.T) {
 	t.Parallel()
 	w := workers{t, t.TempDir()}
 	l := newLockProcess(t, w.script("")+"echo up; wait").start()
 	pids := w.pids()
-	watchdog := func() (pid int) {
-		paths, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", l.Pid()))
-		for _, path := range paths {
-			children, _ := os.ReadFile(path)
-			for child := range strings.FieldsSeq(string(children)) {
-				if args, _ := os.ReadFile("/proc/" + child + "/cmdline"); string(args) == "command-watchdog\x00" {
-					fmt.Sscan(child, &pid)
-				}
-			}
-		}
-		return pid
-	}
+	watchdog := func() int { return helperOf(l.Pid(), "command-watchdog") }
 	first := watchdog()
 	if first == 0 {
 		t.Fatal("mosaik has no watchdog")

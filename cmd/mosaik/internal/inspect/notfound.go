@@ -18,12 +18,14 @@ import (
 )
 
 // NotFound returns the error for a node that has found no peer within wait. The error lists the known causes, where the
-// node has searched, and what to check.
+// node has searched, and what to check. wait is zero for a search that has ended without a timeout.
 func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
-	text := fmt.Sprintf("no node of network %q was found within %s", n.NetworkName, humanize.Duration(wait))
-	own := net.Status()
-	notes := own.Notes
+	text := fmt.Sprintf("no node of network %q was found", n.NetworkName)
+	if wait > 0 {
+		text += " within " + humanize.Duration(wait)
+	}
+	notes := net.Status().Notes
 	if pending := n.Agent.FirstRoundPending(); pending != "" && len(notes) == 0 {
 		notes = []string{"discovery is still waiting for " + pending}
 	}
@@ -32,10 +34,18 @@ func NotFound(net *mosaik.Network, wait time.Duration) error {
 	}
 	hints := searchHints(n.NetworkName, n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)
 	// The search has succeeded, so hints about the name and the reach would mislead.
-	if n.Secret == "" && slices.Contains(own.NoteCodes, status.CodeSecretMismatch) {
-		hints = []string{"This command has no network secret. Give it with --secret or $" + mosaik.SecretEnv + "."}
+	if LacksSecret(net) {
+		hints = []string{NoSecretHint}
 	}
 	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", hints), "\n"))
+}
+
+// NoSecretHint is the remedy for a command of which [LacksSecret] is true.
+const NoSecretHint = "This command has no network secret. Give it with --secret or $" + mosaik.SecretEnv + "."
+
+// LacksSecret reports whether a node has no network secret, and has found peers that have one.
+func LacksSecret(net *mosaik.Network) bool {
+	return node.Of(net).Secret == "" && slices.Contains(net.Status().NoteCodes, status.CodeSecretMismatch)
 }
 
 // searchHints returns what to check when no node is found. mdns is true if Multicast DNS is enabled, and hasContacts is true

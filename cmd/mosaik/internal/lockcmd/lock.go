@@ -5,30 +5,26 @@ package lockcmd
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
-	"sync"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
-	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
-	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/input"
-	"github.com/mosaik-go/mosaik/internal/bridge"
-	"github.com/mosaik-go/mosaik/internal/net/reason"
-	"github.com/mosaik-go/mosaik/status"
 )
 
 // Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
@@ -40,9 +36,6 @@ const (
 	ExitCannotStart = 126
 	ExitNotFound    = 127
 )
-
-// releaseTimeout limits the wait for the release of the lock.
-const releaseTimeout = 5 * time.Second
 
 // lockFlags holds the flags of "mosaik lock".
 type lockFlags struct {
@@ -70,9 +63,9 @@ grants nothing for 32 s after they have all started. On one host, a new lock wai
 lease of a holder that did not release it. --try also waits for these periods.
 
 COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
-resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
-COMMAND. If the lock is lost, mosaik dies, or a signal ends COMMAND, all processes that COMMAND has
-started receive SIGTERM, and SIGKILL 5 s later. After a normal exit, they keep running.
+resource can reject requests from an earlier holder. SIGINT, SIGQUIT, SIGTERM and SIGHUP are
+forwarded to COMMAND. If the lock is lost, mosaik dies, or a signal ends COMMAND, all processes that
+COMMAND has started receive SIGTERM, and SIGKILL 5 s later. After a normal exit, they keep running.
 
 mosaik exits with the exit code of COMMAND, with 128 plus the number of the signal that terminated
 COMMAND, or with one of these codes:
@@ -84,6 +77,9 @@ COMMAND, or with one of these codes:
   127  COMMAND was not found
     1  invalid flags or arguments; COMMAND was not run`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if os.Args[0] == keeperName {
+				return runKeeper(cmd, &flags, args[0], args[1], subprocess.ParentConn())
+			}
 			return lockAndRun(cmd, &flags, args[0], args[1], args[2:])
 		},
 	}
@@ -102,169 +98,73 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 		return startError(err)
 	}
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	defer signal.Stop(signals)
 
-	ctx := context.WithoutCancel(cmd.Context()) // signals are forwarded to the child instead
-	opts, err := flags.network.Options()
+	lock, err := startKeeper()
 	if err != nil {
 		return err
 	}
-	lockOpts, err := flags.require.Options()
+	enclosing, self := strings.Fields(os.Getenv(enclosingEnv)), lockDigest(network, name, flags.key)
+	token, err := awaitLock(cmd, lock, signals, slices.Contains(enclosing, self))
 	if err != nil {
 		return err
 	}
-	net, err := mosaik.New(ctx, network, append(opts, mosaik.WithTags(commandTag))...)
-	if err != nil {
-		return &cli.ExitError{Code: ExitLockFailed, Err: err}
-	}
-	defer net.Close()
-	lock := &locker{net: net, network: network, name: name, key: flags.key, opts: append(lockOpts, collections.LeaseTime(flags.lease))}
-	defer lock.close()
-
-	waitCtx, stop := context.WithCancel(ctx)
+	defer lock.release()
+	ctx, stop := context.WithCancel(context.WithoutCancel(cmd.Context())) // signals are forwarded to the child instead
 	defer stop()
-	var lease *collections.Lease
-	acquired := make(chan struct{})
-	go func() {
-		defer close(acquired)
-		lease, err = acquireLock(waitCtx, cmd, lock, flags)
-	}()
-	select {
-	case <-acquired:
-	case s := <-signals:
-		stop()
-		<-acquired
-		// If the lock was acquired concurrently with the signal, lock.close releases it.
-		return &cli.ExitError{Code: signalExitCode(s), Err: errors.New("interrupted")}
-	}
-	warnOtherKind(cmd, lock)
-	if err != nil {
-		return err
-	}
 	child := exec.Command(command[0], command[1:]...)
-	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(lease.Token(), 10))
+	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(token, 10), enclosingEnv+"="+strings.Join(append(enclosing, self), " "))
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-	result := runLocked(cmd, child, lease, signals)
-	releaseCtx, cancel := roundtrip.WithTimeout(ctx, lock.net, releaseTimeout)
-	defer cancel()
-	if err := lease.Release(releaseCtx); err != nil && !errors.Is(err, collections.ErrLost) {
-		cmd.PrintErrf("mosaik: failed to release the lock, which expires within %v: %v\n", flags.lease, err)
-	}
-	return result
+	return runLocked(cmd, child, lock.follow(ctx), signals)
 }
 
-// acquireLock opens and acquires the lock, honoring --join, --wait and --try. Without --try it keeps waiting while the
-// lock's group is offline. Errors are of type *cli.ExitError.
-func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *lockFlags) (*collections.Lease, error) {
-	waitCtx := ctx
-	if flags.wait > 0 {
-		var cancel context.CancelFunc
-		waitCtx, cancel = context.WithTimeout(ctx, flags.wait)
-		defer cancel()
-	}
-	attempt := func(ctx context.Context, openErr error) (*collections.Lease, error) {
-		switch {
-		case openErr != nil:
-			return nil, openErr
-		case flags.try:
-			lease, _, err := lock.tryAcquire(ctx)
-			return lease, err
-		default:
-			stop := watchOutage(ctx, cmd, lock)
-			defer stop()
-			return lock.acquire(ctx)
-		}
-	}
-	asClient, err := chooseRole(waitCtx, lock, flags, cmd.ErrOrStderr())
-	if err != nil {
-		return nil, err
-	}
-	var lease *collections.Lease
-	if asClient {
-		clientCtx, stop := watchServers(waitCtx, lock)
-		lease, err = attempt(clientCtx, lock.openClient())
-		if errors.Is(err, collections.ErrAccessDenied) {
-			mustObserve := flags.join || !mayHost(lock.net)
-			lease, err = attempt(clientCtx, lock.openReplica(mustObserve))
-		}
-		// While a client waits, another command can create the lock. A lease from that command would end when it exits.
-		sawOnlyCommands := stop()
-		servers, _ := lock.members()
-		asClient = !sawOnlyCommands && (lease == nil || servers > 0)
-		if !asClient && !mayHost(lock.net) {
-			return nil, &cli.ExitError{Code: ExitLockFailed, Err: noServerError(lock)}
-		}
-	}
-	if !asClient {
-		lease, err = attempt(waitCtx, lock.openReplica(false))
-	}
-	switch {
-	case lease != nil:
-		return lease, nil
-	case err != nil && !errors.Is(err, context.DeadlineExceeded):
-		return nil, &cli.ExitError{Code: ExitLockFailed, Err: err}
-	case reason.CodeOf(err, status.CodeUnknown) == status.CodeLockGracePeriod:
-		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: err}
-	}
-	if holder, held := lock.holder(ctx); held {
-		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: fmt.Errorf("the lock was not free: held by %s", holder)}
-	}
-	if online, reason := lock.state(); !online {
-		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: fmt.Errorf("the lock is offline or does not exist: %s", reason)}
-	}
-	return nil, &cli.ExitError{Code: ExitLockTimeout, Err: errors.New("the lock was not free: other callers were ahead")}
+// enclosingEnv is the environment variable that lists the lockDigest of each lock under which a process was started.
+const enclosingEnv = "MOSAIK_ENCLOSING_LOCKS"
+
+// lockDigest returns a word that identifies a lock.
+func lockDigest(network, name, key string) string {
+	digest := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", input.Text(network), input.Text(name), key))
+	return hex.EncodeToString(digest[:8])
 }
 
-// outageCheckInterval is how often a waiting command checks whether its lock is offline.
-const outageCheckInterval = 10 * time.Second
+// nestedWarningDelay is how long a command waits before it reports that it runs under its own lock. That is no error, because a
+// background process can outlive the enclosing command.
+const nestedWarningDelay = time.Second
 
-// watchOutage prints the reason once if it finds the lock offline, until stop is called.
-func watchOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for backoff.Sleep(ctx, outageCheckInterval) {
-			if online, reason := lock.state(); !online {
-				cmd.PrintErrf("mosaik: waiting: %s\n", reason)
-				return
+// awaitLock waits until the keeper has acquired the lock, and returns the fencing token. After an error, the keeper has exited.
+func awaitLock(cmd *cobra.Command, lock *remoteLock, signals <-chan os.Signal, isNested bool) (uint64, error) {
+	acquired := make(chan uint64, 1)
+	go func() { acquired <- lock.acquire() }()
+	var warn <-chan time.Time
+	if isNested {
+		warn = time.After(nestedWarningDelay)
+	}
+	for {
+		select {
+		case token := <-acquired:
+			if token == 0 {
+				return 0, keeperError(lock.release())
 			}
-		}
-	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
-}
-
-// warnOtherKind warns if a peer has a lock with the same name and the other kind, because --key was probably added or
-// omitted by mistake.
-func warnOtherKind(cmd *cobra.Command, lock *locker) {
-	other, advice := "keyedlock", "a keyed lock with this name exists, and this plain lock does not exclude its holders; did you omit --key?"
-	if lock.kind().Name == other {
-		other, advice = "lock", "a plain lock with this name exists, and --key does not exclude its holders"
-	}
-	for peer := range lock.net.Discovery().Catalog().Peers() {
-		for _, group := range peer.Groups() {
-			if peer.NameOf(group) == other+" "+input.Text(lock.name) {
-				cmd.PrintErrln("mosaik: warning:", advice)
-				return
-			}
+			return token, nil
+		case <-warn:
+			cmd.PrintErrln("mosaik: waiting: this command was started under the same lock, which is not reentrant; " +
+				"if the outer command waits for this one, remove one of the two locks or give it another name")
+		case s := <-signals:
+			lock.release()
+			return 0, signalError(s, errors.New("interrupted"))
 		}
 	}
 }
 
 // runLocked runs child until it exits or the lease is lost, and returns the error that determines the exit code.
-func runLocked(cmd *cobra.Command, child *exec.Cmd, lease *collections.Lease, signals <-chan os.Signal) error {
+func runLocked(cmd *cobra.Command, child *exec.Cmd, lease subprocess.Lease, signals <-chan os.Signal) error {
 	var supervisor subprocess.Supervisor
 	defer supervisor.Close()
-	err := supervisor.RunLeased(child, subprocess.Lease{
-		Done:      lease.Done(),
-		Remaining: func() time.Duration { return bridge.Collections.Remaining(lease) },
-	}, signals, cmd.ErrOrStderr())
+	err := supervisor.RunLeased(child, lease, signals, cmd.ErrOrStderr())
 	switch {
 	case errors.Is(err, subprocess.ErrLost):
 		return &cli.ExitError{Code: ExitLockLost, Err: err}
@@ -282,14 +182,15 @@ func childExitError(err error) error {
 		return err
 	}
 	if s, ok := e.Sys().(syscall.WaitStatus); ok && s.Signaled() {
-		return &cli.ExitError{Code: signalExitCode(s.Signal())}
+		return signalError(s.Signal(), nil)
 	}
 	return &cli.ExitError{Code: e.ExitCode()}
 }
 
-func signalExitCode(s os.Signal) int {
+// signalError returns the error with which mosaik exits after a signal. message may be nil.
+func signalError(s os.Signal, message error) error {
 	n, _ := s.(syscall.Signal)
-	return cli.ExitSignalBase + int(n)
+	return &cli.ExitError{Code: cli.ExitSignalBase + int(n), Err: message, Interrupt: s == os.Interrupt}
 }
 
 // startError maps a failure to start the child to exit code 126 or 127.

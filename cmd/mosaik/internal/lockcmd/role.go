@@ -65,7 +65,7 @@ func chooseRole(ctx context.Context, lock *locker, flags *lockFlags, log io.Writ
 		case flags.join && commands == 0:
 			return true, nil // The client waits for the servers.
 		case !hasSilentSeed(net) || !mayWaitForSeeds:
-			return false, &cli.ExitError{Code: ExitLockFailed, Err: searchError(lock, start)}
+			return false, &cli.ExitError{Code: ExitLockFailed, Err: searchError(lock)}
 		case !reported:
 			reported = true
 			fmt.Fprintf(log, "mosaik: waiting for peers that have not responded: %v\n", noServerError(lock))
@@ -74,7 +74,7 @@ func chooseRole(ctx context.Context, lock *locker, flags *lockFlags, log io.Writ
 			if flags.join {
 				return true, nil // The client reports the timeout.
 			}
-			return false, &cli.ExitError{Code: ExitLockTimeout, Err: searchError(lock, start)}
+			return false, &cli.ExitError{Code: ExitLockTimeout, Err: searchError(lock)}
 		}
 	}
 }
@@ -96,12 +96,12 @@ func noServerError(lock *locker) error {
 		"and pass --join to wait for servers that are down", lock.name, server)
 }
 
-// searchError is like noServerError, but adds the possible causes if a search since start has found no node at all.
-func searchError(lock *locker, start time.Time) error {
+// searchError is like noServerError, but adds the possible causes if the search has found no node at all.
+func searchError(lock *locker) error {
 	if lock.net.Discovery().Catalog().Len() > 0 {
 		return noServerError(lock)
 	}
-	return fmt.Errorf("%w\n%w", noServerError(lock), inspect.NotFound(lock.net, time.Since(start).Round(time.Millisecond)))
+	return fmt.Errorf("%w\n%w", noServerError(lock), inspect.NotFound(lock.net, 0))
 }
 
 // watchServers returns a context that is canceled once commands have the lock and no server has it. stop ends the watch, and

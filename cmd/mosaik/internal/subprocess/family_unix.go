@@ -104,12 +104,49 @@ func (f *family) probe() []process {
 	return nil
 }
 
+// relayed returns the ids of the members to which a nested mosaik forwards the signals that it receives; see tree.forward. The
+// first process of a nested command is recognized by a mark that its parent, which is that mosaik, does not have.
+func (f *family) relayed(members []process) map[int]bool {
+	environments, parents := make(map[int][]byte), make(map[int]int)
+	for _, p := range members {
+		environments[p.pid], parents[p.pid] = environment(p.pid), p.parent
+	}
+	relayed := make(map[int]bool)
+	for _, first := range members {
+		mark := innermostMark(environments[first.pid])
+		inherited, parentIsMember := environments[first.parent]
+		isNestedMark := len(mark) > 0 && !bytes.Equal(mark, f.origin.Mark[:])
+		if !isNestedMark || !parentIsMember || bytes.Contains(inherited, mark) {
+			continue
+		}
+		for _, p := range members {
+			// The count ends the walk if a reused id has made the table cyclic.
+			for pid, steps := p.pid, 0; p.group == first.group && pid != 0 && steps < len(members); pid, steps = parents[pid], steps+1 {
+				relayed[p.pid] = relayed[p.pid] || bytes.Contains(environments[pid], mark)
+			}
+		}
+	}
+	return relayed
+}
+
+// innermostMark returns the last mark in an environment, or nil.
+func innermostMark(environment []byte) []byte {
+	for entry := range bytes.SplitSeq(environment, []byte{0}) {
+		if marks, ok := bytes.CutPrefix(entry, []byte(markEnv+"=")); ok {
+			return marks[bytes.LastIndexByte(marks, ' ')+1:]
+		}
+	}
+	return nil
+}
+
 // end sends SIGTERM to the members, and kills those that remain after gracePeriod. Processes that start meanwhile receive no
 // SIGTERM, because they may be part of the cleanup.
 func (f *family) end() error {
 	deadline := time.Now().Add(gracePeriod)
-	for _, p := range f.scan() {
-		if !f.terminated[p.identity] { // Many programs skip their cleanup after a second signal.
+	members := f.scan()
+	relayed := f.relayed(members)
+	for _, p := range members {
+		if !f.terminated[p.identity] && !relayed[p.pid] { // Many programs skip their cleanup after a second signal.
 			_ = unix.Kill(p.pid, unix.SIGTERM) // kill reports the processes that remain.
 		}
 		_ = unix.Kill(p.pid, unix.SIGCONT) // A stopped process cannot clean up.

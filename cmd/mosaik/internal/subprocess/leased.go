@@ -25,9 +25,9 @@ type Lease struct {
 // deadline returns the time until which the lease is guaranteed. It reads the clock first, so a pause cannot make it late.
 func (l Lease) deadline() time.Time { return time.Now().Add(l.Remaining()) }
 
-// nextCheck returns the time to wait before looking for a renewal. The checks become more frequent near the deadline, so
+// NextCheck returns the time to wait before looking for a renewal. The checks become more frequent near the deadline, so
 // that a late renewal still counts.
-func nextCheck(deadline time.Time) time.Duration {
+func NextCheck(deadline time.Time) time.Duration {
 	return min(max(time.Until(deadline)/10, time.Millisecond), 100*time.Millisecond)
 }
 
@@ -58,7 +58,7 @@ func (s *Supervisor) RunLeased(child *exec.Cmd, lease Lease, signals <-chan os.S
 		case err = <-exited:
 			running = false
 		case <-lease.Done:
-		case <-time.After(nextCheck(deadline)):
+		case <-time.After(NextCheck(deadline)):
 		}
 		next := lease.deadline()
 		// Once a deadline has passed, the watchdog may have sent signals, so a later renewal does not count.
@@ -99,7 +99,7 @@ func (t *tree) endLeased(lease Lease, deadline time.Time) error {
 			return err
 		case <-lease.Done:
 			return <-ended
-		case <-time.After(nextCheck(deadline)):
+		case <-time.After(NextCheck(deadline)):
 			deadline = lease.deadline()
 			t.extend(deadline)
 		}

@@ -1,5 +1,6 @@
 // Package subprocess runs the commands of "mosaik serve" and "mosaik lock". It ends all processes of a command when its
-// call is canceled, its lock is lost, or this process dies. It leaves them alone after a normal exit of the command.
+// call is canceled, its lock is lost, or this process dies. It leaves them alone after a normal exit of the command. It also
+// starts the [Helper] in which "mosaik lock" runs its node.
 //
 // On Windows, a job object holds the processes. On other systems, the package finds them in the process table, and a
 // watchdog process ends them if this process cannot. A process group would not be enough: programs such as timeout(1)
@@ -38,7 +39,7 @@ func wait(child *exec.Cmd) <-chan error {
 }
 
 // exitedNormally reports whether a command has finished by itself, so that its remaining processes are meant to run.
-// received holds the signals that this process has received for it. A command can handle SIGINT or SIGHUP and continue.
+// received holds the signals that this process has received for it. A command can handle any signal but SIGTERM and continue.
 func exitedNormally(state *os.ProcessState, received map[os.Signal]bool) bool {
 	if state == nil {
 		return false

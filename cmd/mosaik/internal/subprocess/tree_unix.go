@@ -76,9 +76,12 @@ func (t *tree) forward(s os.Signal) {
 	sig := s.(syscall.Signal)
 	ownsGroup := t.group != unix.Getpgrp()
 	_, foreground := terminalState()
-	sentByTerminal := sig == syscall.SIGINT && foreground && !ownsGroup
+	hasKey := sig == syscall.SIGINT || sig == syscall.SIGQUIT
+	sentByTerminal := hasKey && foreground && !ownsGroup
 	// The scan also remembers the processes whose parents the signal ends.
-	for _, p := range t.scan() {
+	members := t.scan()
+	relayed := t.relayed(members)
+	for _, p := range members {
 		inGroup := p.group == t.group
 		if !inGroup && p.pid != int(t.origin.Pid) {
 			continue
@@ -86,7 +89,7 @@ func (t *tree) forward(s os.Signal) {
 		if sig == syscall.SIGTERM {
 			t.terminated[p.identity] = true
 		}
-		if !sentByTerminal && (!ownsGroup || !inGroup) {
+		if !sentByTerminal && !relayed[p.pid] && (!ownsGroup || !inGroup) {
 			_ = unix.Kill(p.pid, sig) // The process may have exited.
 		}
 	}

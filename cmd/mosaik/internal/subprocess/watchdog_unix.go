@@ -121,7 +121,7 @@ func (w *watchdog) send(o order) error {
 // trigger makes the watchdog end its command, and waits until it has exited. It fails if the watchdog was killed.
 func (w *watchdog) trigger() error {
 	w.orders.Close()
-	_ = w.cmd.Process.Signal(syscall.SIGCONT) // Wait reports a watchdog that has died.
+	wake(w.cmd.Process)
 	return w.cmd.Wait()
 }
 
