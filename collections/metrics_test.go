@@ -2,6 +2,7 @@ package collections_test
 
 import (
 	"context"
+	"crypto/rand"
 	"iter"
 	"slices"
 	"strings"
@@ -183,7 +184,8 @@ func TestQueueHoldsJobs(t *testing.T) {
 		node := net.Add(mosaik.WithMetrics(reg))
 		push := func(q queue) { must(q.Push(ctx, 0, "pushed", 1)) }
 		enqueue := func(q queue) { must(q.Enqueue(ctx, collections.JobSpec[int, string, int]{Key: "enqueued"})) }
-		pop := func(q queue) { must(q.PopMax(ctx)) }
+		load := func(q queue) { must(q.Import(ctx, strings.NewReader(`{"priority":0,"key":"imported","value":1}`))) }
+		pushAnonymous := func(q queue) { must(q.Push(ctx, 0, rand.Text(), 1)) }
 		setPolicy := func(q queue) { must(q.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 5})) }
 		schedule := func(q queue) {
 			s := collections.ScheduleSpec{Name: "daily", Every: 24 * time.Hour}
@@ -194,8 +196,8 @@ func TestQueueHoldsJobs(t *testing.T) {
 			want  bool
 		}{
 			"pushed":    {[]func(queue){push}, false},
-			"popped":    {[]func(queue){enqueue, pop, enqueue}, false},
-			"imported":  {[]func(queue){enqueue, push}, false},
+			"anonymous": {[]func(queue){pushAnonymous}, true},
+			"imported":  {[]func(queue){load}, false},
 			"enqueued":  {[]func(queue){push, enqueue}, true},
 			"policy":    {[]func(queue){setPolicy, push}, true},
 			"scheduled": {[]func(queue){schedule}, true},

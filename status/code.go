@@ -255,7 +255,7 @@ const (
 )
 
 // CodeQueueNotDraining means that the ready jobs of a queue have waited for a long time, and that their number does not
-// fall. It appears in the problems of the web page and its API.
+// fall. It appears in the problems of the web page and its API, and in "mosaik status" while no worker holds a job.
 const CodeQueueNotDraining Code = "queue-not-draining"
 
 // CodeZoneHoldsQuorum means that the members of a group are in several zones, and that the loss of one zone can leave the

@@ -197,7 +197,7 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 		if g.Collection.Kind == "" {
 			g.Collection = v.Collection
 		}
-		if v.Collection.Jobs.HoldsJobs { // A member that has started from a snapshot may not know it.
+		if v.Collection.Jobs.HoldsJobs { // Only the member that has called Enqueue may know it.
 			g.Collection.Jobs.HoldsJobs = true
 		}
 		if v.Replaced && !g.Replaced { // A replacement is final, so one member's report is enough.

@@ -196,8 +196,8 @@ type Collection struct {
 type JobSummary struct {
 	// Managed is true once the queue has had a write by this release. No program needs to check it.
 	Managed bool `json:"managed,omitempty"`
-	// HoldsJobs is true if the entries are meant for workers, which a policy, a schedule, an enqueued job or an attempt shows. It is false
-	// for a plain priority queue.
+	// HoldsJobs is true if the entries are meant for workers, which a policy, a schedule, a pause, an attempt, a generated key or the node's own
+	// call of Enqueue shows. It is false for a plain priority queue.
 	HoldsJobs bool `json:"holds_jobs,omitempty"`
 	// Paused is true while workers cannot claim the queue's jobs.
 	Paused bool `json:"paused,omitempty"`

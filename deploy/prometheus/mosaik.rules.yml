@@ -488,7 +488,7 @@ groups:
             Manual: guide/jobs.md, Dead letters
 
       # A plain priority queue may keep its entries indefinitely, so the queue must hold jobs or have had a worker.
-      # A member that restarts from a snapshot may forget that it holds jobs, so the rule looks back.
+      # A member forgets its own calls of Enqueue when it restarts, so the rule looks back.
       # A large backlog is no fault while it shrinks.
       - alert: MosaikQueueNotDraining
         expr: |

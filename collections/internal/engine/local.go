@@ -40,6 +40,8 @@ type Local struct {
 	Writes [len(Outcomes)]metric.Number
 	// HeldLocks counts the leases of a lock, and WaitingCalls counts the calls that wait for one.
 	HeldLocks, WaitingCalls metric.Number
+	// HasEnqueued is set once a handle on this node has called Enqueue, which shows that a queue holds jobs.
+	HasEnqueued atomic.Bool
 	// runningTurns has a key for each turn between BeginTurn and EndTurn.
 	runningTurns sync.Map
 }

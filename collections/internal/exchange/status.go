@@ -56,7 +56,7 @@ type JobStats struct {
 	LastError                     string
 	LastErrorAt                   time.Time
 
-	// HoldsJobs is the result of replica.Queue.HoldsJobs, for the metrics and the status of the node.
+	// HoldsJobs mirrors the field of status.JobSummary.
 	HoldsJobs bool `json:"-"`
 }
 

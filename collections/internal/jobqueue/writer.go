@@ -131,6 +131,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 	if err != nil || len(ops) == 0 && !engine.IsStep(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), err
 	}
+	w.Collection.Local.HasEnqueued.Store(true)
 	if len(ops) > 0 && ops[0].TTL == 0 {
 		announce(len(ops))
 	}

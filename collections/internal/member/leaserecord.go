@@ -56,7 +56,7 @@ func (r *leaseRecorder) start(registry *local.Leases) {
 	r.running = true
 }
 
-// observe takes note of the leases of a state machine, which has just applied a command or entered the history of g.
+// observe records the leases of a state machine, which has just applied a command or entered the history of g.
 func (r *leaseRecorder) observe(g *gracePeriod, m *stateMachine) {
 	if r == nil || m.data.Token() == 0 { // the collection has never had a lease
 		return

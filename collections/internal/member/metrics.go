@@ -144,6 +144,7 @@ func (i *instance) jobStats(timeout time.Duration) (exchange.JobStats, bool) {
 		var stats exchange.JobStats
 		now := h.Now()
 		if h.runQuery(ctx, queryFunc(func(m *stateMachine) { stats = jobStatsOf(m.data.Queue(), now) }), groups.Weak) == nil {
+			stats.HoldsJobs = stats.HoldsJobs || i.HasEnqueued.Load()
 			return stats, true
 		}
 		// The handle may just have been closed, so try the next handle.

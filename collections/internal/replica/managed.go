@@ -45,8 +45,6 @@ type managedState struct {
 	results resultStore
 	// schedules holds the stored schedules by name. The entries do not expire.
 	schedules expiringMap[StoredSchedule]
-
-	usage queueUsage
 }
 
 // Totals summarizes the attempts since a queue became managed.
@@ -64,7 +62,6 @@ type Totals struct {
 func (m *managedState) copy() *managedState {
 	return &managedState{
 		m.since, m.policy, m.totals, m.superseded.copy(), m.completed.copy(), m.ticks.copy(), m.paused, m.results.copy(), m.schedules.copy(),
-		usageUnknown,
 	}
 }
 

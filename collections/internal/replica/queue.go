@@ -159,9 +159,6 @@ func (q *Queue) has(key string) (Value, bool) {
 }
 
 func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
-	if q.managed != nil {
-		q.managed.usage.observe(op.act)
-	}
 	switch op.act {
 	case Push, Schedule:
 		if grew := q.push(r, op, Value{op.value, typ}, res); grew {

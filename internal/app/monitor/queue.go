@@ -11,9 +11,6 @@ import (
 )
 
 const (
-	// maxJobWait is how long a job may be ready before its queue has a problem. The alert MosaikQueueNotDraining has the
-	// same threshold.
-	maxJobWait = 10 * time.Minute
 	// backlogInterval is the time between two samples of a backlog.
 	backlogInterval = time.Minute
 	// droppedResultsWindow is how long dropped results are a problem after the monitor has noticed them.
@@ -60,7 +57,7 @@ func (v *view) queueFindings() (out []finding) {
 		g := &v.Groups[i]
 		jobs, b := g.Collection.Jobs, v.backlogs[g.ID]
 		needsWorkers := jobs.HoldsJobs || b.hadWorker
-		if !g.Online || !needsWorkers || jobs.OldestReadyAge() < maxJobWait || b.shrank || jobs.Ready < b.ready {
+		if !g.Online || !needsWorkers || jobs.OldestReadyAge() < diagnose.MaxJobWait || b.shrank || jobs.Ready < b.ready {
 			continue
 		}
 		f := v.groupFinding(g, "queue-not-draining", diagnose.Warn)

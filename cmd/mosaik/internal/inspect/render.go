@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/policy/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -70,7 +71,7 @@ func Overview(n status.Network) string {
 		out += "\n" + functionTable(n).String()
 	}
 	incidents := diagnose.FindIncidents(n.Groups)
-	n = withoutIncidents(foldLags(n), incidents)
+	n = withoutIncidents(noteIdleQueues(foldLags(n)), incidents)
 	missing, rest := splitMissingMembers(n, incidents)
 	notes := slices.Concat(incidentNotes(n, incidents), missing, nodeNotes(n), backpressureNotes(n), functionNotes(n))
 	for _, g := range rest {
@@ -110,6 +111,17 @@ func foldLags(n status.Network) status.Network {
 			if lag.Member.ID == p.ID {
 				p.Notes, p.NoteCodes = append(p.Notes, lag.Summary()), append(p.NoteCodes, status.CodeMemberLagging)
 			}
+		}
+	}
+	return n
+}
+
+// noteIdleQueues returns a copy of n with a note for each queue whose jobs wait for workers.
+func noteIdleQueues(n status.Network) status.Network {
+	n.Groups = slices.Clone(n.Groups)
+	for i := range n.Groups {
+		if note := diagnose.IdleQueueNote(&n.Groups[i]); note != "" {
+			reason.AddGroupNote(&n.Groups[i], status.CodeQueueNotDraining, note)
 		}
 	}
 	return n

@@ -137,3 +137,20 @@ func TestOverviewShowsMemory(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOverviewReportsIdleQueue(t *testing.T) {
+	const old = 700_000 // milliseconds
+	for jobs, want := range map[status.JobSummary]bool{
+		{HoldsJobs: true, Ready: 1, OldestReady: old}:               true,
+		{HoldsJobs: true, Ready: 1, OldestReady: 1000}:              false,
+		{HoldsJobs: true, Ready: 1, OldestReady: old, Taken: 1}:     false,
+		{HoldsJobs: true, Ready: 1, OldestReady: old, Paused: true}: false,
+		{Ready: 1, OldestReady: old}:                                false,
+	} {
+		queue := status.Group{Online: true, Collection: status.Collection{Kind: "queue", Name: "mails", Jobs: jobs}}
+		text := strings.Join(strings.Fields(Overview(status.Network{Name: "shop", Groups: []status.Group{queue}})), " ")
+		if strings.Contains(text, "no worker holds a job") != want || strings.Contains(text, "mosaik queue jobs shop mails") != want {
+			t.Errorf("%+v: the status is %s", jobs, text)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
@@ -13,11 +14,13 @@ func TestHoldsJobsAfterSnapshot(t *testing.T) {
 		ops  []Op
 		want bool
 	}{
-		"pushed":     {[]Op{push}, false},
-		"paused":     {[]Op{PauseOp(true), push}, true},
-		"resumed":    {[]Op{PauseOp(true), PauseOp(false), push}, false},
-		"registered": {[]Op{{Act: RegisterSchedule, Key: "daily"}}, true},
-		"taken":      {[]Op{push, claim}, true},
+		"pushed":        {[]Op{push}, false},
+		"imported":      {[]Op{EnqueueOp(push, false, 0)}, false},
+		"generated key": {[]Op{{Act: Push, Key: Text(rand.Text())}}, true},
+		"paused":        {[]Op{PauseOp(true), push}, true},
+		"resumed":       {[]Op{PauseOp(true), PauseOp(false), push}, false},
+		"registered":    {[]Op{{Act: RegisterSchedule, Key: "daily"}}, true},
+		"taken":         {[]Op{push, claim}, true},
 	} {
 		r, typ := newDeclared(KindQueue, 0)
 		for _, op := range c.ops {
