@@ -37,7 +37,8 @@ func TestLookupNeverWaits(t *testing.T) {
 		go s.List(c.ctx) // opens the replica
 		for exists := false; !exists && c.ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 			start := time.Now()
-			if exists, _ = s.Lookup(key); time.Since(start) > 0 {
+			exists, _ = s.Lookup(key)
+			if time.Since(start) > 0 {
 				t.Fatalf("Lookup took %v", time.Since(start))
 			}
 		}
