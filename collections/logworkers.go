@@ -240,9 +240,46 @@ func (w workersOps) PurgeFailed(ctx context.Context) (int, error) {
 	return res.Count, err
 }
 
-// Seek makes the group continue at a position, and creates the group if necessary. It forgets the group's open items, dead
-// letters and [Progress.Lost]. Running handlers lose their jobs, but may overlap with the next handlers until they notice it.
-func (w workersOps) Seek(ctx context.Context, p Position) error { return w.group.Seek(ctx, p.at) }
+// Seek makes the group continue at a position, and creates the group if necessary.
+//
+// A position after the group's [Progress].Offset skips the unfinished items before it, and repeats nothing. If the group has started
+// items at or after the position, everything else stays as it is, and the skipped items count as completed. Such a move can take
+// several writes, so after [ErrOutcomeUnknown], it may have skipped only some items.
+//
+// Any other move restarts the group: it forgets its open items, dead letters and [Progress].Lost, and delivers all items from the
+// position on. A handler that loses its job may overlap with the next handlers until it notices the loss.
+func (w workersOps) Seek(ctx context.Context, p Position) error {
+	_, err := w.Move(ctx, p)
+	return err
+}
+
+// Move is the effect of [Workers.Seek]. Workers that run during the call can change the numbers.
+type Move struct {
+	// From is the group's [Progress].Offset before the move, and To is the offset of the position.
+	From, To uint64
+	// Skipped is the number of unfinished items that the group will not deliver.
+	Skipped uint64
+	// Repeated is the number of items that the group has passed and will deliver again, including dead letters.
+	Repeated uint64
+	// Restarts reports whether the move restarts the group.
+	Restarts bool
+	// Claims is the number of jobs that their workers lose.
+	Claims int
+	// DeadLetters is the number of dead letters that the group forgets.
+	DeadLetters int
+}
+
+// Move is like Seek, and also returns its effect. A repetition with [WithIdempotencyKey] reports only what it has changed itself.
+func (w workersOps) Move(ctx context.Context, p Position) (Move, error) {
+	m, err := w.group.Move(ctx, p.at)
+	return Move(m), err
+}
+
+// PlanMove returns the effect that Seek would have. It is linearizable, and changes nothing.
+func (w workersOps) PlanMove(ctx context.Context, p Position) (Move, error) {
+	m, err := w.group.PlanMove(ctx, p.at)
+	return Move(m), err
+}
 
 // Delete removes the group from the log, and reports whether it existed. Running calls of Take, TakeLease and RunPool fail with [ErrLost].
 // A later call creates the group again.

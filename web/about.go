@@ -39,7 +39,7 @@ func (s *server) accessOf(r *http.Request) access {
 }
 
 // features lists the features that every handler has.
-var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes", "slots", "existing-consumers"}
+var features = []string{"json-values", "serve-functions", "replicated-idempotency", "heartbeat", "txn", "keyed-locks", "job-policy", "logs", "exactly-once", "steps", "wait-for-items", "prefixes", "slots", "existing-consumers", "seek-effect"}
 
 func aboutRoutes() []*route {
 	return []*route{

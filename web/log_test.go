@@ -244,6 +244,20 @@ func TestLogWorkers(t *testing.T) {
 	})
 }
 
+// A move of a worker group reports its effect, and skipping a hung item repeats nothing.
+func TestSeekReportsEffect(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const group = "logs/c/workers/w"
+		c.want(0, 200, "", "POST logs/c/batch", `[1, 2, 3]`)
+		c.want(0, 200, `"offset":1,`, "POST "+group+"/take", "")
+		c.want(0, 200, "", "POST "+group+"/jobs/"+c.want(0, 200, `"offset":2,`, "POST "+group+"/take", "").id()+"/done", "")
+		c.want(1, 200, `"skipped":0,"repeated":1,"restarts":true`, "GET "+group+"/seek?to=oldest", "")
+		c.want(1, 200, `"skipped":2,"repeated":0,"restarts":true`, "GET "+group+"/seek?to=next", "")
+		c.want(1, 200, `"from":1,"to":2,"skipped":1,"repeated":0,"restarts":false,"claims":1,"dead_letters":0`, "POST "+group+"/seek?to=2", "")
+		c.want(0, 200, `"offset":3,`, "POST "+group+"/take", "")
+	})
+}
+
 // A take adds stop_at_dead_letter to an existing group, and fails if the keys of its dead letters have already continued.
 func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 	withCluster(t, []*kind{logKind}, func(c *cluster) {

@@ -48,6 +48,23 @@ type workersInfo struct {
 	StopAtDeadLetter bool `json:"stop_at_dead_letter,omitempty"`
 }
 
+// move is the JSON form of [collections.Move].
+type move struct {
+	From        uint64 `json:"from"`
+	To          uint64 `json:"to"`
+	Skipped     uint64 `json:"skipped"`
+	Repeated    uint64 `json:"repeated"`
+	Restarts    bool   `json:"restarts"`
+	Claims      int    `json:"claims"`
+	DeadLetters int    `json:"dead_letters"`
+}
+
+// moved is the response to a move of a worker group.
+type moved struct {
+	outcome
+	move
+}
+
 // heldCursor is the response to a request that acquires a cursor.
 type heldCursor struct {
 	ID     string               `json:"id"`   // identifies the lease in the paths below leases
@@ -118,7 +135,7 @@ func cursorRoutes() []*route {
 	return []*route{
 		{method: "GET", path: cursor, summary: "Show the progress of a cursor", serve: showCursor, response: cursorInfo{}, params: []param{strongParam, timeoutParam}},
 		{method: "DELETE", path: cursor, summary: "Delete a cursor", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekConsumer, response: outcome{},
+		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekCursor, response: outcome{},
 			params: []param{seekParam, timeoutParam}, required: []param{seekParam}},
 		{method: "POST", path: cursor + "/acquire", summary: "Become the reader of a cursor; responds with 409 if it does not become free in time", serve: acquireCursor, response: heldCursor{}, claims: true,
 			params: []param{leaseParam, waitParam, existingParam, timeoutParam}},
@@ -136,7 +153,9 @@ func workerRoutes() []*route {
 	return []*route{
 		{method: "GET", path: group, summary: "Show the progress of a worker group", serve: showWorkers, response: workersInfo{}, params: read},
 		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{},
+		{method: "GET", path: group + "/seek", summary: "Show how many items a move of a worker group would skip and repeat", serve: planSeek, response: move{},
+			params: []param{seekParam, timeoutParam}, required: []param{seekParam}},
+		{method: "POST", path: group + "/seek", summary: "Move or create a worker group, and report the effect", serve: seekWorkers, response: moved{},
 			params: []param{seekParam, orderByParam, stopParam, timeoutParam}, required: []param{seekParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
 			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, existingParam, timeoutParam}},
@@ -211,7 +230,6 @@ func (q queryValues) withExisting(ctx context.Context) context.Context {
 
 // consumer has the methods that cursors and worker groups share.
 type consumer interface {
-	Seek(context.Context, collections.Position) error
 	Delete(context.Context) (bool, error)
 }
 
@@ -223,12 +241,35 @@ func (r consumerRef) consumer() consumer {
 	return r.workers()
 }
 
-func seekConsumer(ctx context.Context, c *call) (response, error) {
-	to, err := parseLogPosition(seekParam.name, queryParam(c.params, seekParam.name, ""))
+// target returns the position to which a request moves the consumer.
+func (r consumerRef) target() (collections.Position, error) {
+	return parseLogPosition(seekParam.name, queryParam(r.params, seekParam.name, ""))
+}
+
+func seekCursor(ctx context.Context, c *call) (response, error) {
+	to, err := consumerOf(c).target()
 	if err == nil {
-		err = consumerOf(c).consumer().Seek(ctx, to)
+		err = consumerOf(c).cursor().Seek(ctx, to)
 	}
 	return response{value: outcome{OK: true}}, err
+}
+
+func seekWorkers(ctx context.Context, c *call) (response, error) {
+	to, err := consumerOf(c).target()
+	if err != nil {
+		return response{}, err
+	}
+	m, err := consumerOf(c).workers().Move(ctx, to)
+	return response{value: moved{outcome{OK: true}, move(m)}}, err
+}
+
+func planSeek(ctx context.Context, c *call) (response, error) {
+	to, err := consumerOf(c).target()
+	if err != nil {
+		return response{}, err
+	}
+	m, err := consumerOf(c).workers().PlanMove(ctx, to)
+	return response{value: move(m)}, err
 }
 
 func deleteConsumer(ctx context.Context, c *call) (response, error) {

@@ -158,7 +158,12 @@ before they were processed, and the dead letters that a worker group has dropped
 		return collection.Seek(cmd.Context(), c, consumer, to)
 	})
 	seek.Long = `Moves a cursor or a worker group, to process items again or to skip them. The cursor is created if
-needed, and its active reader fails. A worker group loses its claimed items and dead letters.`
+needed, and its active reader fails.
+
+A worker group that moves forward skips its unfinished items before POSITION, and repeats nothing.
+At or before its offset, it runs all items from POSITION on again. It loses its claims and dead
+letters unless it moves forward and has started items at or after POSITION. The command prints how
+many items are skipped and how many run again.`
 	forget := add("forget NETWORK NAME", "Delete a cursor or a worker group", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return collection.Forget(cmd.Context(), c, consumer)
 	})

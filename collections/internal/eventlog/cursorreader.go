@@ -328,7 +328,7 @@ func (c *cursor) Seek(ctx context.Context, p logread.Position) error {
 	if c.invalid != nil {
 		return c.invalid
 	}
-	res, err := c.log.seek(ctx, replica.SeekCursor, c.name, p)
+	res, err := c.log.seekCursor(ctx, c.name, p)
 	if err == nil && res.Problem == replica.QueueFull {
 		err = errTooManyConsumers("cursor")
 	}

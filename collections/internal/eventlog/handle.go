@@ -58,7 +58,8 @@ type Workers interface {
 	RunPool(context.Context, jobqueue.Pool, jobqueue.TakeFunc) error
 	FailedJobs(ctx context.Context, yield func(*JobItem) bool) error
 	SetPolicy(context.Context, collectionadmin.JobPolicy) error
-	Seek(context.Context, logread.Position) error
+	Move(context.Context, logread.Position) (replica.Move, error)
+	PlanMove(context.Context, logread.Position) (replica.Move, error)
 	Delete(context.Context) (bool, error)
 	Administer(ctx context.Context, op replica.Op, offset uint64) (*exchange.Reply, error)
 	// ApplyToLease executes an operation for the bearer of a job's token.

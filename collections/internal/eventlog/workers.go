@@ -11,7 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
-	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
@@ -76,15 +75,6 @@ func (w *workers) Administer(ctx context.Context, op replica.Op, offset uint64) 
 	}
 	op.Key = replica.Text(replica.JobKey(w.name, offset))
 	return w.log.executeIdentified(ctx, op)
-}
-
-// Seek implements Workers.
-func (w *workers) Seek(ctx context.Context, p logread.Position) error {
-	if _, err := w.create(ctx, p); err != nil {
-		return err
-	}
-	_, err := w.log.seek(ctx, replica.SeekWorkers, w.name, p)
-	return err
 }
 
 // Delete implements Workers.

@@ -32,6 +32,16 @@ var wireErrors = []error{
 // errReserved fills a position of wireErrors that must not be reused.
 var errReserved = errors.New("reserved")
 
+// ErrUnsupported is the error of a member for a request that it cannot decode. Its text is part of the protocol.
+var ErrUnsupported = errors.New("the member does not support the request")
+
+// IsUnsupported reports whether a member has responded with [ErrUnsupported]. It compares the text, because the members that lack
+// a request also lack a position for the error in wireErrors.
+func IsUnsupported(err error) bool {
+	e, ok := errors.AsType[*MemberError](err)
+	return ok && strings.Contains(e.text, ErrUnsupported.Error())
+}
+
 // MemberError is an error that a member has returned.
 type MemberError struct {
 	text string

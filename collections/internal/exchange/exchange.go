@@ -63,6 +63,7 @@ const (
 	methodLogTrimPoint    method = 39
 	methodLogReads        method = 40
 	methodLogFetchByClaim method = 41
+	methodLogPlanMove     method = 42
 )
 
 // Methods returns an empty exchange for each method.
@@ -101,6 +102,7 @@ var Methods = map[method]func() Exchange{
 	methodLogTrimPoint:    func() Exchange { return new(LogTrimPoint) },
 	methodLogReads:        func() Exchange { return &LogReads{LogRead{new(logread.Batch)}} },
 	methodLogFetchByClaim: func() Exchange { return new(LogFetchByClaim) },
+	methodLogPlanMove:     func() Exchange { return new(LogPlanMove) },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.

@@ -178,6 +178,31 @@ func (x *LogTrimPoint) response(c *wirefmt.Coder) {
 	c.Fixed64(&x.History)
 }
 
+// LogPlanMove serves replica.Workers.PlanMove, linearizably. A member of v0.15 lacks it; see [IsUnsupported].
+type LogPlanMove struct {
+	Name string
+	To   uint64
+
+	Move replica.Move
+	Jobs []replica.SkippedJob
+}
+
+func (*LogPlanMove) method() method { return methodLogPlanMove }
+
+func (x *LogPlanMove) request(c *wirefmt.Coder) {
+	c.Text(&x.Name, replica.MaxNameSize)
+	wirefmt.Uint(c, &x.To)
+}
+
+func (x *LogPlanMove) response(c *wirefmt.Coder) {
+	jsonField(c, &x.Move, "effect of a move")
+	wirefmt.List(c, &x.Jobs, replica.MaxClaims, 3, func(j *replica.SkippedJob, c *wirefmt.Coder) {
+		wirefmt.Uint(c, &j.Offset)
+		wirefmt.Uint(c, &j.Token)
+		wirefmt.Byte(c, &j.State)
+	})
+}
+
 // FetchedJob is an element of the response to a LogFetch.
 type FetchedJob struct {
 	Offset uint64

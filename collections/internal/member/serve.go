@@ -74,6 +74,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveLogFetchByClaim(ctx, m, x)
 	case *exchange.LogItemMark:
 		return serveLogItemMark(ctx, m, x)
+	case *exchange.LogPlanMove:
+		return serveLogPlanMove(ctx, m, x)
 	case *exchange.LogTrimPoint:
 		return serveLogTrimPoint(ctx, m, x)
 	case *exchange.ReadSources:

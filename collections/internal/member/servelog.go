@@ -244,3 +244,19 @@ func serveLogItemMark(ctx context.Context, m *member, x *exchange.LogItemMark) e
 func serveLogTrimPoint(ctx context.Context, m *member, x *exchange.LogTrimPoint) error {
 	return m.readLog(ctx, groups.Strong, func(sm *stateMachine) { x.History = sm.data.History().Number() }, x.Resolve)
 }
+
+func serveLogPlanMove(ctx context.Context, m *member, x *exchange.LogPlanMove) error {
+	v, err := m.viewLog(ctx, groups.Strong, nil)
+	if err != nil {
+		return err
+	}
+	v.ReadBestEffort() // a move must also get past a damaged part
+	oldest, _ := v.Oldest(v.Read, v.Now)
+	_, err = m.viewLog(ctx, groups.Weak, func(sm *stateMachine) {
+		x.Move, x.Jobs = replica.Move{From: x.To, To: x.To, Restarts: true}, nil
+		if w := sm.data.Log().Workers(x.Name); w != nil {
+			x.Move, x.Jobs = w.PlanMove(x.To, oldest, m.Now())
+		}
+	})
+	return err
+}

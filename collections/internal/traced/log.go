@@ -144,9 +144,9 @@ func (h *workers) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) (e
 	return h.Workers.SetPolicy(ctx, p)
 }
 
-func (h *workers) Seek(ctx context.Context, p logread.Position) (err error) {
+func (h *workers) Move(ctx context.Context, p logread.Position) (_ replica.Move, err error) {
 	defer h.c.Spans().StartCall(&ctx, "seek workers").End(&err)
-	return h.Workers.Seek(ctx, p)
+	return h.Workers.Move(ctx, p)
 }
 
 func (h *workers) Delete(ctx context.Context) (_ bool, err error) {

@@ -121,13 +121,12 @@ func consumerTable(consumers []status.LogConsumer) string {
 // Consumer names a cursor or a worker group of a log. Exactly one field is set.
 type Consumer struct{ Cursor, Workers string }
 
-// movable has the methods that cursors and worker groups share.
-type movable interface {
-	Seek(context.Context, collections.Position) error
+// deletable has the methods that cursors and worker groups share.
+type deletable interface {
 	Delete(context.Context) (bool, error)
 }
 
-func (c Consumer) of(l *jsoncollection.LogClient) movable {
+func (c Consumer) of(l *jsoncollection.LogClient) deletable {
 	if c.Workers != "" {
 		return l.Workers(c.Workers)
 	}
@@ -157,15 +156,18 @@ func (c Consumer) check(ctx context.Context, l *jsoncollection.LogClient) error 
 }
 
 // Seek moves a consumer to a position. It creates a cursor if needed. A worker group must exist, because its first use
-// determines its order.
+// determines its order. For a worker group, Seek reports the effect.
 func Seek(ctx context.Context, c Config, consumer Consumer, to collections.Position) error {
-	return withLog(ctx, c, func(l *jsoncollection.LogClient) error {
-		if consumer.Workers != "" {
-			if err := consumer.check(ctx, l); err != nil {
-				return err
-			}
+	if consumer.Workers == "" {
+		return withLog(ctx, c, func(l *jsoncollection.LogClient) error { return l.Cursor(consumer.Cursor).Seek(ctx, to) })
+	}
+	return withWorkers(ctx, c, consumer.Workers, func(w *collections.Workers[text]) error {
+		m, err := w.Move(ctx, to)
+		if err == nil {
+			fmt.Fprintf(c.Log, "moved from offset %d to %d: %s skipped, %s to run again; %s and %s dropped\n", m.From, m.To,
+				humanize.Count(m.Skipped, "item"), humanize.Number(m.Repeated), humanize.Count(m.Claims, "claim"), humanize.Count(m.DeadLetters, "dead letter"))
 		}
-		return consumer.of(l).Seek(ctx, to)
+		return err
 	})
 }
 
