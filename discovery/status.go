@@ -132,6 +132,13 @@ type ContactStatus struct {
 // Name returns the seed address, or a prefix of the peer's ID if there is none.
 func (c *ContactStatus) Name() string { return cmp.Or(c.Address, c.Addr.ID.Short()) }
 
+// isAbsentMember reports whether only a group expects the contact, and nothing responds at its address. Nobody has configured that
+// address, and the group reports the missing member.
+func (c *ContactStatus) isAbsentMember() bool {
+	code := c.ProblemCode()
+	return c.Origin == overlay.MemberReason && (code == status.CodeContactNotListening || code == status.CodeContactUnresponsive)
+}
+
 // SyncStatus describes a catalog sync.
 type SyncStatus struct {
 	Peer PeerID
@@ -341,7 +348,7 @@ func (s Status) notes() (out reason.List) {
 		case c.Known || c.Own || c.Err == nil:
 		case c.ProblemCode() == status.CodeSecretMismatch: // reported above, or with Strangers below
 		case c.Origin == overlay.Found.String() && c.Fails < minFailsForNote:
-		case c.Origin == overlay.Remembered.String():
+		case c.Origin == overlay.Remembered.String(), c.isAbsentMember():
 			silent = append(silent, c)
 		// The contact was reached before, so the services that need it report its absence.
 		case !c.Answered.IsZero() && s.Peers > 0 && c.Refusal() == "":
@@ -353,9 +360,11 @@ func (s Status) notes() (out reason.List) {
 		}
 	}
 	if len(silent) > 0 && s.Peers == 0 { // with other peers present, the silent peers may simply have been replaced
-		c := silent[0]
-		out.Addf(status.CodeAlone, "no heartbeat from %s, such as %s, last seen %s",
-			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Timestamp(c.Seen))
+		c, lastSeen := silent[0], ""
+		if !c.Seen.IsZero() {
+			lastSeen = ", last seen " + humanize.Timestamp(c.Seen)
+		}
+		out.Addf(status.CodeAlone, "no heartbeat from %s, such as %s%s", humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), lastSeen)
 	}
 	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {

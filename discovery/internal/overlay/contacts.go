@@ -77,10 +77,13 @@ type Contact struct {
 	retryNow bool // EndBackoff was called during the attempt in flight
 }
 
-// Reason returns why the contact is dialed: its origin, or "member".
+// MemberReason is the [Contact.Reason] of a contact that only a group expects.
+const MemberReason = "member"
+
+// Reason returns why the contact is dialed: its origin, or [MemberReason].
 func (c *Contact) Reason() string {
 	if c.Member && c.Origin <= Remembered {
-		return "member"
+		return MemberReason
 	}
 	return c.Origin.String()
 }

@@ -240,7 +240,7 @@ func (v *view) addNote(out []finding, code status.Code, note string, from id.Pee
 			if !slices.Contains(x.About, aboutNode(from)) {
 				x.About = append(x.About, aboutNode(from))
 				x.subject += ", " + name
-				x.Text = strings.ReplaceAll(r.Title, "{who}", joinNames(strings.Split(x.subject, ", ")))
+				x.Text = strings.ReplaceAll(r.PluralTitle(), "{who}", joinNames(strings.Split(x.subject, ", ")))
 			}
 			return out
 		}

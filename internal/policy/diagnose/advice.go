@@ -467,7 +467,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeLogItemsLost: {
 		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek NETWORK NAME POSITION --cursor CONSUMER". ` +
-			"A worker group then loses its claimed items and dead letters. " +
+			"A worker group then loses its claimed items and dead letters, and repeats the items that it has completed after that offset. " +
 			"To prevent further losses, raise the log's retention, or MaxFailed if dead letters were dropped.",
 	},
 	status.CodeLogWorkersLimited: {
@@ -507,7 +507,7 @@ var notes = map[status.Code]Note{
 	status.CodeRejected:            {"contact", Warn, "{who} and another node reject each other"},
 	status.CodeContactNotListening: {"contact", Warn, "{who} finds no node at a configured address"},
 	status.CodeContactUnresolved:   {"contact", Warn, "{who} cannot resolve a configured host name"},
-	status.CodeContactWrongNode:    {"contact", Warn, "{who} finds an unexpected node at a configured address"},
+	status.CodeContactWrongNode:    {"contact", Warn, "{who} finds an unexpected node at the address of a peer"},
 	status.CodeContactUnresponsive: {"contact", Warn, "{who} gets no response from a configured address"},
 	status.CodeLANPeerUnreachable:  {"unreachable", Warn, "{who} cannot reach a node on the LAN"},
 	status.CodeDHTPeerUnreachable:  {"unreachable", Warn, "{who} cannot reach a node that the DHT lists"},

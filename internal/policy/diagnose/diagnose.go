@@ -120,6 +120,19 @@ type Note struct {
 	Title string
 }
 
+// pluralVerbs has the verbs of the titles whose subject is {who}.
+var pluralVerbs = map[string]string{"is": "are", "has": "have", "finds": "find", "gets": "get", "knows": "know", "rejects": "reject"}
+
+// PluralTitle returns the Title for several nodes.
+func (n Note) PluralTitle() string {
+	predicate, isSubject := strings.CutPrefix(n.Title, "{who} ")
+	verb, rest, _ := strings.Cut(predicate, " ")
+	if plural, ok := pluralVerbs[verb]; ok && isSubject {
+		return "{who} " + plural + " " + rest
+	}
+	return n.Title
+}
+
 // OtherKind is the kind of notes that have no specific kind.
 const OtherKind = "note"
 
