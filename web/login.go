@@ -20,6 +20,7 @@ const loginPage = `<!doctype html>
 <link rel="icon" href="data:,">
 <link rel="stylesheet" href="page/style.css">
 <script src="page/theme.js"></script>
+<script type="module" src="page/login.js"></script>
 <main class="login">
 <h1>mosaik</h1>
 %s
@@ -156,7 +157,7 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 
 // writeLogin writes the login page. failure is empty if the user has not entered a token.
 func writeLogin(w http.ResponseWriter, status int, failure string) {
-	content := `<script type="module" src="page/login.js"></script>`
+	var content string
 	if failure != "" {
 		content = `<p class="refused" role="alert">` + html.EscapeString(failure) + `.</p>`
 	}

@@ -148,7 +148,7 @@ function messageOf({ value, status }) {
 }
 
 /** @type {Map<string, Record<string, any>>} the unsaved input of each collection, which outlasts its view */
-const drafts = new Map();
+export const drafts = new Map();
 
 // ApiClient sends the requests of one view. A subclass implements load, accept and loadAccess. Its methods throw errors
 // whose messages are meant for the user.

@@ -27,6 +27,14 @@ function encode(draft, isJSON) {
 	return isJSON ? draft : JSON.stringify(draft);
 }
 
+/**
+ * isChanged reports whether an editor has text that is not saved.
+ * @param {Edit | undefined} edit
+ */
+export function isChanged(edit) {
+	return Boolean(edit) && encode(edit.draft, edit.isJSON) !== edit.original;
+}
+
 export class CollectionClient extends ApiClient {
 	constructor(kind, name, refresh) {
 		super(kind, name, refresh);
@@ -121,9 +129,8 @@ export class CollectionClient extends ApiClient {
 		return this.drafts.edit;
 	}
 
-	// isDirty reports whether the editor has text that is not saved.
 	get isDirty() {
-		return Boolean(this.edit) && encode(this.edit.draft, this.edit.isJSON) !== this.edit.original;
+		return isChanged(this.edit);
 	}
 
 	// shownRows includes the row of the editor even if it has left the page, so that the draft stays.

@@ -1,8 +1,8 @@
 // The list of collections, and the live view of one collection's contents.
 
 import { act, addForm, confirm, control, outcome } from "./action.js";
-import { Conflict, isReadable, keyLabel, literal, text } from "./api-client.js";
-import { CollectionClient } from "./collection-client.js";
+import { Conflict, drafts, isReadable, keyLabel, literal, text } from "./api-client.js";
+import { CollectionClient, isChanged } from "./collection-client.js";
 import { dismiss } from "./dialog.js";
 import { h } from "./dom.js";
 import { number, rate, span, time } from "./format.js";
@@ -14,6 +14,7 @@ import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, t
 import { QueueClient } from "./queue-client.js";
 import { queueView } from "./queue.js";
 import { actionsColumn, failure, inFull, pages, readState } from "./rows.js";
+import { hasEnded } from "./session.js";
 import { backupAge } from "./storage.js";
 
 /** @import {Row} from "./collection-client.js" */
@@ -50,6 +51,13 @@ export function queueTable(model, queues, refresh) {
 let client; // for the collection being shown
 let left; // for a collection that the user has left during an action
 
+// Drafts outlast their views, but not the page. After the end of the session, the page cannot show or save them.
+addEventListener("beforeunload", (event) => {
+	if (!hasEnded() && drafts.values().some(({ key, value, edit }) => key || value || isChanged(edit))) {
+		event.preventDefault();
+	}
+});
+
 // leave closes the collection's subscription when the user navigates to another view.
 export function leave(route) {
 	if (client && route.join("/") !== `collections/${client.kind}/${client.name}`) {
@@ -81,7 +89,7 @@ export function detail(model, kind, ...rest) {
 	const { heading, top, main, side } = client ? view(client, g, model.at) : { main: panel("Content", emptyState(`This page cannot show the content of a ${kinds[kind] ?? kind}.`)) };
 	return [
 		title(levelOf(model, g), name, kinds[kind] ?? kind, undefined, heading),
-		problemsPanel(model, `groups/${g.id}`),
+		problemsPanel(model, `groups/${g.id}`, "brief"),
 		top,
 		h("div", { class: `columns two ${kind}`, key: `${kind}/${name}` },
 			h("div", { class: "column" }, main),

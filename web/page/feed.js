@@ -1,7 +1,7 @@
 // Fetches the state of the network as server-sent events. It falls back to polling if a proxy blocks event streams, and
 // in hidden tabs, because browsers allow only a few connections to one server.
 
-import { time } from "./format.js";
+import { time, withoutPackages } from "./format.js";
 import { endSession, hasEnded, requiresLogin, showSession } from "./session.js";
 
 const idleTimeout = 5000; // ms without a state on an open stream
@@ -10,8 +10,10 @@ const hiddenPollInterval = 10000; // in a hidden tab
 const maxBackoff = 10000;
 const maxEvents = 500; // the server's limit
 
-// follow calls onState with each state, and onLost with the reason whenever the connection fails. It returns when the
-// session has ended. A stream that breaks is reopened before falling back to polling, because proxies close long-lived streams.
+// follow calls onState with each state, and onLost whenever the connection fails, with what the server does, such as
+// "does not respond". It returns when the session has ended.
+//
+// A stream that breaks is reopened before falling back to polling, because proxies close long-lived streams.
 export async function follow(onState, onLost) {
 	let backoff = 500;
 	while (!hasEnded()) {
@@ -84,7 +86,7 @@ function stream(accept) {
 		addEventListener("visibilitychange", hide);
 		const wait = () => {
 			clearTimeout(timer);
-			timer = setTimeout(() => finish("the server has stopped sending updates"), idleTimeout);
+			timer = setTimeout(() => finish("has stopped sending updates"), idleTimeout);
 		};
 		wait();
 		source.onmessage = (event) => {
@@ -108,17 +110,17 @@ async function poll(accept) {
 			response = await fetch("api/status?brief", { redirect: "manual", signal: AbortSignal.timeout(idleTimeout) });
 			state = response.ok && parseState(await response.text());
 		} catch {
-			return "the server does not respond";
+			return "does not respond";
 		}
 		if (requiresLogin(response)) {
 			endSession();
 			return undefined;
 		}
 		if (response.status === 429) {
-			return "the server is rate limiting requests";
+			return "is rate limiting requests";
 		}
 		if (!response.ok) {
-			return `the server responded with status ${response.status}`;
+			return `responded with status ${response.status}${await causeOf(response)}`;
 		}
 		accept(state);
 		await wait(document.hidden ? hiddenPollInterval : pollInterval);
@@ -126,6 +128,15 @@ async function poll(accept) {
 			return undefined;
 		}
 	}
+}
+
+/**
+ * causeOf returns the message of an error response in parentheses, or "" if it has none, as in the response of a proxy.
+ * @param {Response} response
+ */
+async function causeOf(response) {
+	const message = (await response.json().catch(() => undefined))?.message;
+	return typeof message === "string" ? ` (${localTimes(withoutPackages(message))})` : "";
 }
 
 let knownEvents = []; // newest first

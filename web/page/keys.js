@@ -3,22 +3,53 @@
 const items = "li > a, tr > td:first-child a";
 const controls = "button, input, textarea, [tabindex='0']";
 
-/** @type {{row: HTMLTableRowElement, body: HTMLTableSectionElement, index: number} | undefined} where the focus was last */
+/** @type {{control: Element, panel?: Element, body?: HTMLTableSectionElement, index?: number} | undefined} where the focus was last */
 let focused;
 
-// restoreFocus moves the focus to the row that has taken the place of the focused row, if that has disappeared.
+// restoreFocus keeps the focus near a control that has disappeared: in the row that has taken its place, or else at the
+// heading of its panel.
 export function restoreFocus() {
-	if (focused && !focused.row.isConnected && document.activeElement === document.body) {
-		const { rows } = focused.body;
-		// The first control of a row never writes, so a repeated Enter is harmless.
-		/** @type {HTMLElement} */ (rows[Math.min(focused.index, rows.length - 1)]?.querySelector(`:is(${controls}):not([data-writes])`))?.focus({ preventScroll: true });
+	if (!focused || focused.control.isConnected || document.activeElement !== document.body) {
+		return;
+	}
+	const { panel, body, index } = focused;
+	const row = body?.isConnected ? body.rows[Math.min(index, body.rows.length - 1)] : undefined;
+	// The first control of a row never writes, so a repeated Enter is harmless.
+	const control = /** @type {HTMLElement} */ (row?.querySelector(`:is(${controls}):not([data-writes])`));
+	if (control) {
+		moveFocus(control);
+	} else {
+		focusHeading(panel);
+	}
+}
+
+/**
+ * focusHeading moves the focus to the heading of a panel or, if the panel is gone, of the view.
+ * @param {Element} [panel]
+ */
+export function focusHeading(panel) {
+	const heading = /** @type {HTMLElement} */ ((panel?.isConnected && panel.querySelector("h2")) || document.querySelector("main h1"));
+	if (heading) {
+		heading.tabIndex = -1;
+		moveFocus(heading);
+	}
+}
+
+/**
+ * moveFocus scrolls only for a user of the keyboard, because rows must not move under the pointer.
+ * @param {HTMLElement} element
+ */
+function moveFocus(element) {
+	element.focus({ preventScroll: true });
+	if (element.matches(":focus-visible")) {
+		element.scrollIntoView({ block: "nearest" });
 	}
 }
 
 export function arrows(within) {
-	within.addEventListener("focusin", (event) => {
-		const row = event.target.closest("tbody tr");
-		focused = row ? { row, body: row.parentElement, index: row.sectionRowIndex } : undefined;
+	within.addEventListener("focusin", ({ target }) => {
+		const row = target.closest("tbody tr");
+		focused = { control: target, panel: target.closest(".panel"), body: row?.parentElement, index: row?.sectionRowIndex };
 	});
 	within.addEventListener("keydown", moveAmongControls);
 	within.addEventListener("keydown", (event) => {

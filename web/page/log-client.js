@@ -12,7 +12,8 @@ import { count } from "./format.js";
  *     retention_used: number, lost: number, reader?: string, taken?: number, failed?: number, dropped?: number, note?: string}} Consumer
  * @typedef {{oldest: number, next: number, bytes: number, oldest_time?: string, keep_bytes: number, keep_for_ms: number,
  *     keep_unread?: boolean, max_bytes?: number, cursors: Consumer[], workers: Consumer[]}} Info
- * @typedef {{consumer: Consumer, to: number}} Move
+ * @typedef {{from: number, skipped: number, repeated: number, restarts: boolean, claims: number, dead_letters: number}} Effect
+ * @typedef {{consumer: Consumer, to: number, effect?: Effect}} Move has an effect if the consumer is a worker group
  * @typedef {{group: string, total: number, version: string}} Batch all dead letters of a worker group
  */
 
@@ -215,7 +216,18 @@ export class LogClient extends ApiClient {
 		if (offset < info.oldest || offset > info.next) {
 			throw new Error(`Enter an offset from ${info.oldest} to ${info.next}.`);
 		}
-		return { consumer, to: offset };
+		return this.withEffect(consumer, offset);
+	}
+
+	/**
+	 * withEffect asks the server for the effect of a move. The offset of a worker group does not tell it, because the
+	 * group may have finished later items.
+	 * @param {Consumer} consumer
+	 * @param {number} to
+	 * @returns {Promise<Move>}
+	 */
+	async withEffect(consumer, to) {
+		return { consumer, to, effect: consumer.kind === "workers" ? (await this.get(seekPath(consumer, to))).value : undefined };
 	}
 
 	/**
@@ -223,17 +235,18 @@ export class LogClient extends ApiClient {
 	 * without passing the target, or it could never be moved.
 	 * @param {Move} move
 	 */
-	async move({ consumer: seen, to }) {
+	async move({ consumer: seen, to, effect: confirmed }) {
 		const { consumer: now } = await this.readConsumer(seen);
+		const current = await this.withEffect(now, to);
 		const mayBeRunning = now.kind === "workers" || Boolean(now.reader);
 		const hasPassedTarget = seen.offset < to && now.offset > to;
 		const hasAdvanced = mayBeRunning && now.offset > seen.offset && !hasPassedTarget;
-		if ((now.offset !== seen.offset && !hasAdvanced) || now.failed > seen.failed) {
+		if ((now.offset !== seen.offset && !hasAdvanced) || (confirmed && isWorse(current.effect, confirmed))) {
 			const describe = (c) => `offset ${c.offset}${c.kind === "workers" ? `, ${count(c.failed, "dead letter")}` : ""}`;
-			throw new Conflict("The consumer has changed, so it was not moved.", [["Before", describe(seen)], ["Now", describe(now)]], { consumer: now, to });
+			throw new Conflict("The consumer has changed, so it was not moved.", [["Before", describe(seen)], ["Now", describe(now)]], current);
 		}
-		await this.write("POST", `/${now.kind}/${encodeURIComponent(now.name)}/seek${query({ to })}`);
-		return `Moved “${now.name}” from offset ${now.offset} to ${to}.`;
+		const effect = await this.write("POST", seekPath(now, to));
+		return `Moved “${now.name}” from offset ${now.offset} to ${to}.${confirmed ? ` It skips ${count(effect.skipped, "item")} and repeats ${count(effect.repeated, "item")}.` : ""}`;
 	}
 
 	/**
@@ -255,7 +268,7 @@ export class LogClient extends ApiClient {
 	async readBatch(group) {
 		const { items } = (await this.get(failedPath(group))).value;
 		const { failed, dropped } = (await this.readConsumer({ kind: "workers", name: group })).consumer;
-		return { group, total: failed, version: JSON.stringify([failed, dropped, items.map((item) => item.offset)]) };
+		return { group, total: failed, version: JSON.stringify([failed, dropped, items.map((item) => [item.offset, item.failed_at])]) };
 	}
 
 	/**
@@ -285,6 +298,23 @@ function consumersOf(info) {
 /** @param {import("./api-client.js").Response} response */
 function isTrimmed({ status, value }) {
 	return status === 410 && value?.oldest;
+}
+
+/**
+ * isWorse reports whether a move would repeat items or drop dead letters that the user has not accepted.
+ * @param {Effect} now
+ * @param {Effect} confirmed
+ */
+function isWorse(now, confirmed) {
+	return (now.repeated > 0 && confirmed.repeated === 0) || now.dead_letters > confirmed.dead_letters;
+}
+
+/**
+ * @param {Consumer} consumer
+ * @param {number} to
+ */
+function seekPath({ kind, name }, to) {
+	return `/${kind}/${encodeURIComponent(name)}/seek${query({ to })}`;
 }
 
 /** @param {string} group */

@@ -87,9 +87,12 @@ function move(s, c) {
 }
 
 /** @param {Move} move */
-function effectOf({ consumer: c, to }) {
-	return `It moves from offset ${c.offset} to ${to}, and ${to < c.offset ? "repeats" : "skips"} ${count(Math.abs(to - c.offset), "item")}. ${
-		c.kind === "workers" ? `The group loses ${count(c.taken, "claimed item")} and ${count(c.failed, "dead letter")}.` : "Its reader loses the lease."}`;
+function effectOf({ consumer: c, to, effect }) {
+	if (!effect) {
+		return `It moves from offset ${c.offset} to ${to}, and ${to < c.offset ? "repeats" : "skips"} ${count(Math.abs(to - c.offset), "item")}. Its reader loses the lease.`;
+	}
+	const losses = `The group loses ${count(effect.claims, "claimed item")} and ${count(effect.dead_letters, "dead letter")}.`;
+	return `It moves from offset ${effect.from} to ${to}, skips ${count(effect.skipped, "item")}, and repeats ${count(effect.repeated, "item")}. ${losses}`;
 }
 
 /**

@@ -7,13 +7,16 @@ import { number, time } from "./format.js";
 import { fn, functionList } from "./functions.js";
 import { group, groupList } from "./groups.js";
 import { arrows } from "./keys.js";
+import { completeNodes } from "./lastknown.js";
 import { Model } from "./model.js";
 import { node, nodeList } from "./nodes.js";
 import { overview } from "./overview.js";
 import { emptyState, events, problems } from "./parts.js";
 import { search } from "./search.js";
-import { hasEnded } from "./session.js";
+import { dismissFailure, hasEnded } from "./session.js";
 import { stream, streamList } from "./streams.js";
+
+const maxOtherPages = 5; // links in the report of a lost connection
 
 const byId = (id) => document.getElementById(id);
 let model;
@@ -33,13 +36,13 @@ const lists = { // keyed by the name of the model's field
 function view() {
 	const [kind, ...rest] = route;
 	if (!kind) {
-		return overview(model);
+		return overview(model, Boolean(lost));
 	}
 	if (kind === "events") {
 		return eventList();
 	}
 	if (kind === "problems") {
-		return [heading("Problems", model.problems.length), model.problems.length > 0 ? problems(model, model.problems, true) : emptyState("No problems.")];
+		return [heading("Problems", model.problems.length), model.problems.length > 0 ? problems(model, model.problems, true) : emptyState(lost ? "The current problems are unknown." : "No problems.")];
 	}
 	const list = lists[kind];
 	if (!list) {
@@ -49,7 +52,8 @@ function view() {
 		return list.detail(model, ...rest, refresh) ?? [heading("Not found"), emptyState(["It has left the network, or the address is wrong. ", h("a", { href: `#/${kind}` }, `All ${kind}`)])];
 	}
 	const all = model[kind];
-	return [heading(list.title, all.length, all.length > 8 && filterBox(kind)),
+	const hasFilter = all.length > 8 || filters.has(kind); // A filter that applies must stay visible if the list shrinks.
+	return [heading(list.title, all.length, hasFilter && filterBox(kind)),
 		all.length > 0 ? list.show(model, filterBy(kind), refresh) : emptyState(`There are no ${kind} in this network.`)];
 }
 
@@ -111,10 +115,21 @@ function showLost() {
 	const banner = byId("lost");
 	banner.hidden = !lost;
 	document.body.classList.toggle("stale", Boolean(lost));
-	const text = lost ? `No connection since ${time(lost.since)}: ${lost.reason}. ${model ? `Showing the state from ${time(model.state.at)}. ` : ""}Reconnecting.` : "";
-	if (banner.textContent !== text) {
-		banner.textContent = text; // Screen readers announce every assignment.
-	}
+	const server = model?.byNode.get(model.state.asker)?.label ?? "the server";
+	const text = lost ? `No connection since ${time(lost.since)}: ${server} ${lost.reason}. ${model ? `Showing the state from ${time(model.state.at)}. ` : ""}Reconnecting.` : "";
+	const others = lost && model ? model.nodes.filter((n) => n.up && n.id !== model.state.asker && isUsableLink(n.http)).slice(0, maxOtherPages) : [];
+	render(banner, text, others.length > 0 && [" Other nodes also serve this page:", others.map((n) => [" ", h("a", { href: n.http + location.hash }, n.label)])]);
+}
+
+/**
+ * isUsableLink reports whether a node's URL can lead this browser to that node. A loopback address cannot, unless the
+ * browser runs on the same host.
+ * @param {string | undefined} address
+ */
+function isUsableLink(address) {
+	const url = URL.parse(address ?? "");
+	const isLocal = ({ hostname }) => /^(localhost|127\..*|0\.0\.0\.0|\[::1?\])$/.test(hostname);
+	return ["http:", "https:"].includes(url?.protocol) && (!isLocal(url) || isLocal(location));
 }
 
 let lastAnnounced; // number of the latest event announced to screen readers
@@ -203,10 +218,12 @@ arrows(byId("main"));
 search(byId("search"), () => model);
 navigate();
 follow((state) => {
+	completeNodes(state.nodes);
 	model = new Model(state);
 	if (lost) {
 		lost = undefined;
 		showLost();
+		dismissFailure();
 	}
 	refresh();
 	announce();

@@ -12,9 +12,13 @@ import { streamTable } from "./streams.js";
 
 const limits = { problems: 5, rows: 12, events: 25 };
 
-export function overview(model) {
+/**
+ * @param {import("./model.js").Model} model
+ * @param {boolean} isOutdated is set while the server sends no states
+ */
+export function overview(model, isOutdated) {
 	return [
-		healthSummary(model),
+		healthSummary(model, isOutdated),
 		h("div", { class: "columns" },
 			h("div", { class: "column" },
 				linkedPanel("Nodes", "nodes", nodeSummary(model), mosaic(model)),
@@ -42,13 +46,16 @@ function nodeSummary(model) {
 	return missing > 0 ? `${model.nodes.length} up, ${count(missing, "voter")} missing` : `all ${model.nodes.length} up`;
 }
 
-function healthSummary(model) {
+function healthSummary(model, isOutdated) {
 	const serious = model.problems.filter((p) => p.level !== "info");
 	const errors = serious.filter((p) => p.level === "error").length;
 	const what = [count(model.nodes.length, "node"), count(model.groups.length, "group"), count(model.streams.length, "stream"), count(model.functions.length, "function")];
 	if (model.nodes.length === 0) {
 		return h("section", { class: "verdict", "aria-label": "State" }, h("h1", { tabindex: -1 }, mark("unknown"), "No nodes found yet"),
 			emptyState("Start a program that opens this network, either on this host or with this node's address as a peer."));
+	}
+	if (serious.length === 0 && isOutdated) {
+		return h("section", { class: "verdict", "aria-label": "State" }, h("h1", { tabindex: -1 }, mark("unknown"), "The current state is unknown"));
 	}
 	if (serious.length === 0) {
 		return h("section", { class: "verdict ok", "aria-label": "State" }, h("h1", { tabindex: -1 }, mark("ok"), "No problems"), h("p", { class: "faint" }, what.join(" · ")));

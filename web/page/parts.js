@@ -158,14 +158,15 @@ export function since(model, text) {
 
 // title returns the heading of a detail view.
 export function title(level, name, kind, id, more) {
-	return h("div", { class: "title" }, mark(level), h("h1", { tabindex: -1 }, name), h("span", { class: "kind" }, kind),
+	return h("div", { class: "title", key: "title" }, mark(level), h("h1", { tabindex: -1 }, name), h("span", { class: "kind" }, kind),
 		id && h("code", { class: "id", title: id }, id.slice(0, 10)), more);
 }
 
-// problemsPanel shows the problems of one resource.
-export function problemsPanel(model, resource) {
+// problemsPanel shows the problems of one resource. With the style "brief", a phone shows only their headlines, which
+// link to the details.
+export function problemsPanel(model, resource, style = "") {
 	const own = model.about.get(resource) ?? [];
-	return own.length > 0 && h("section", { class: "panel bare", "aria-label": "Problems" }, problems(model, own, true));
+	return own.length > 0 && h("section", { class: `panel bare ${style}`, "aria-label": "Problems" }, problems(model, own, true));
 }
 
 export function eventsPanel(model, resource) {

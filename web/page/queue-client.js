@@ -41,6 +41,7 @@ export class QueueClient extends ApiClient {
 	jobs;
 	/** @type {Map<string, Job>} the selected jobs of all pages, by the text of their keys */
 	selected = new Map();
+	nextLookup = 0; // see outdatedSelection
 	/** @type {Stats} */
 	stats;
 	/** @type {Record<string, any>} */
@@ -78,7 +79,27 @@ export class QueueClient extends ApiClient {
 		const stats = (await this.getShown("/jobs/stats")).value;
 		const scheduled = this.getShown("/jobs/schedules").then(({ value }) => value.schedules, (error) => error);
 		const [jobs, policy, schedules] = await Promise.all([this.readJobs(stats), this.getShown("/jobs/policy"), scheduled]);
-		return { jobs, stats, policy: policy.value, schedules };
+		return { jobs, stats, policy: policy.value, schedules, outdated: await this.outdatedSelection(jobs) };
+	}
+
+	/**
+	 * outdatedSelection returns the selected jobs that have changed or left the queue. It looks up only a few of those
+	 * that may be on other pages, and the next call continues with the others.
+	 * @param {Job[]} listed the current page
+	 * @returns {Promise<Job[]>}
+	 */
+	async outdatedSelection(listed) {
+		const current = new Map(listed.map((job) => [text(job.key), job]));
+		let checked = [...this.selected];
+		if (this.pager.next || this.pager.before.length > 0) {
+			const { onPage = [], elsewhere = [] } = Object.groupBy(checked, ([key]) => (current.has(key) ? "onPage" : "elsewhere"));
+			const start = this.nextLookup < elsewhere.length ? this.nextLookup : 0;
+			this.nextLookup = start + maxLookups;
+			const sample = elsewhere.slice(start, this.nextLookup);
+			await Promise.all(sample.map(async ([key, job]) => current.set(key, await this.find(key).catch(() => job))));
+			checked = [...onPage, ...sample];
+		}
+		return checked.filter(([key, job]) => !isSame(job, current.get(key))).map(([, job]) => job);
 	}
 
 	/** @returns {Promise<Stats>} */
@@ -127,14 +148,10 @@ export class QueueClient extends ApiClient {
 		return { ...status, value: payload?.value, etag: payload?.etag };
 	}
 
-	accept({ jobs, stats, policy, schedules }) {
+	accept({ jobs, stats, policy, schedules, outdated }) {
 		this.recordRates(stats);
 		Object.assign(this, { stats, policy, jobs }, schedules instanceof Error ? { scheduleError: schedules } : { schedules, scheduleError: undefined });
-		for (const job of this.jobs) { // A job that has changed is no longer what the user has selected.
-			if (!isSame(job, this.selected.get(text(job.key)))) {
-				this.selected.delete(text(job.key));
-			}
-		}
+		outdated.forEach((job) => this.selected.delete(text(job.key)));
 		this.poll();
 	}
 
@@ -228,7 +245,7 @@ export class QueueClient extends ApiClient {
 	 * @returns {Promise<[string, string][]>}
 	 */
 	async compare(job) {
-		const describe = (x) => `${text(job.key)}: ${x ? `${x.state} ${literal(x.value)}` : "not in the queue"}`;
+		const describe = (x) => `${text(job.key)}: ${x ? `${x.state} ${literal(x.value)}${x.last_error ? `, last error: ${x.last_error}` : ""}` : "not in the queue"}`;
 		return [["Before", describe(job)], ["Now", describe(await this.find(text(job.key)))]];
 	}
 
@@ -298,13 +315,15 @@ function at(key) {
 }
 
 /**
- * isSame reports whether two reads of a key have returned the same job in the same state. Only listings have the time of
- * the enqueue.
+ * isSame reports whether two reads of a key have returned the same job in the same state, after the same failure.
  * @param {Job} a
  * @param {Job | undefined} b
  */
 function isSame(a, b) {
-	return a.state === b?.state && JSON.stringify(a.value) === JSON.stringify(b.value) && (!a.enqueued || !b.enqueued || a.enqueued === b.enqueued);
+	// A listing and the status of one job have different fields.
+	const agree = (/** @type {(job: Job) => unknown} */ field) => !field(a) || !field(b) || field(a) === field(b);
+	return a.state === b?.state && JSON.stringify(a.value) === JSON.stringify(b.value) &&
+		agree((job) => job.enqueued) && agree((job) => job.last_error) && agree((job) => job.failed_at ?? job.finished_at);
 }
 
 /**

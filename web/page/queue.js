@@ -4,6 +4,7 @@ import { act, addForm, confirm, control } from "./action.js";
 import { text } from "./api-client.js";
 import { h } from "./dom.js";
 import { count, exactTime, number, rate, short, span, time } from "./format.js";
+import { restoreFocus } from "./keys.js";
 import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
 import { countOf, states } from "./queue-client.js";
 import { actionsColumn, button, expandableTable, failure, inFull, pageButton, pages, preview, readState, timestamp } from "./rows.js";
@@ -96,7 +97,10 @@ function bulkActions(s) {
 		return [
 			waiting.length > 0 && control(s, `Retry ${number(waiting.length)}`, () => act(s, () => s.applyTo("retry", waiting))),
 			control(s, `Delete ${number(chosen.length)}`, () => remove(s, chosen)),
-			button("Deselect", () => s.select(chosen, false)),
+			button("Deselect", () => {
+				s.select(chosen, false);
+				restoreFocus();
+			}),
 		];
 	}
 	const { state } = s;

@@ -3,6 +3,7 @@
 import { literal, text } from "./api-client.js";
 import { h } from "./dom.js";
 import { exactTime, number, time } from "./format.js";
+import { focusHeading, restoreFocus } from "./keys.js";
 import { facts, table } from "./parts.js";
 
 /** @import {ApiClient, Conflict, Pager} from "./api-client.js" */
@@ -37,17 +38,23 @@ export function readState({ error, stale }) {
 }
 
 /**
- * pageButton returns a button that turns the page, and then shows the beginning of its panel.
+ * pageButton returns a button that turns the page, and then shows the beginning of its panel with the focus in view.
  * @param {string} label
  * @param {() => Promise<void>} turn
  */
 export function pageButton(label, turn) {
 	return button(label, async (event) => {
-		const panel = event.target.closest(".panel");
+		const { target } = event;
+		const panel = target.closest(".panel");
 		await turn();
 		if (panel.getBoundingClientRect().top < document.getElementById("top").offsetHeight) {
 			panel.scrollIntoView();
 		}
+		const isOutOfView = document.activeElement === target && target.getBoundingClientRect().bottom > innerHeight;
+		if (isOutOfView) {
+			focusHeading(panel);
+		}
+		restoreFocus();
 	});
 }
 

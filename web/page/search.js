@@ -1,6 +1,7 @@
 // The search box, which finds nodes, groups, streams, functions and collections by name, address or ID.
 
 import { h, render } from "./dom.js";
+import { focusHeading } from "./keys.js";
 import { nameOf, viewOf } from "./model.js";
 
 const maxResults = 12;
@@ -8,6 +9,7 @@ const maxResults = 12;
 export function search(container, model) {
 	let selected = 0;
 	let found = [];
+	let isSearching = false;
 	const open = () => found.length > 0;
 
 	const draw = () => {
@@ -19,24 +21,29 @@ export function search(container, model) {
 			h("kbd", { "aria-hidden": "true" }, "/"),
 			h("ul", { id: "found", role: "listbox", "aria-label": "Results", hidden: !open() }, found.map((x, i) =>
 				h("li", { key: x.to, id: `found-${i}`, role: "option", "aria-selected": String(i === selected), onmousedown: (event) => select(event, x) },
-					h("span", null, x.name), h("span", { class: "faint" }, x.kind)))));
+					h("span", null, x.name), h("span", { class: "faint" }, x.kind)))),
+			h("div", { id: "not-found", role: "status" }, isSearching && !open() &&
+				[h("p", null, "No results"), h("p", { class: "faint" }, "Keys and values are not searched. To find a key, open its collection.")]));
 	};
 	const input = () => container.querySelector("input");
 
 	function update() {
 		const words = input().value.toLowerCase().split(/\s+/).filter(Boolean);
 		selected = 0;
-		found = words.length === 0 || !model() ? [] : candidates(model()).filter((x) => words.every((word) => x.text.toLowerCase().includes(word))).slice(0, maxResults);
+		isSearching = words.length > 0 && Boolean(model());
+		found = !isSearching ? [] : candidates(model()).filter((x) => words.every((word) => x.text.toLowerCase().includes(word))).slice(0, maxResults);
 		draw();
 	}
 	function close() {
 		found = [];
+		isSearching = false;
 		draw();
 	}
 	function select(event, x) {
 		event.preventDefault();
 		input().value = "";
 		input().blur();
+		focusHeading(); // The view may already be the result.
 		location.hash = `#/${x.to}`;
 	}
 	function onKeyDown(event) {

@@ -2,6 +2,7 @@
 
 import { h, render } from "./dom.js";
 import { time } from "./format.js";
+import { forgetNodes } from "./lastknown.js";
 import { facts } from "./parts.js";
 
 /** @typedef {{read_only: boolean, access?: {scopes: string[], subject?: string, expires?: string, signed_in?: boolean}}} About */
@@ -32,6 +33,7 @@ export async function endSession() {
 		return;
 	}
 	ended = true;
+	forgetNodes();
 	document.title = "mosaik";
 	// A new body also removes the elements into which requests in flight would render.
 	document.body = document.createElement("body");
@@ -86,6 +88,13 @@ async function signOut() {
 	endSession();
 }
 
+/** dismissFailure removes the report that signing out has failed. */
+export function dismissFailure() {
+	if (about) {
+		showAccess();
+	}
+}
+
 /** @param {string} [failure] why signing out has failed */
 function showAccess(failure) {
 	if (ended || !about.access) {
@@ -93,6 +102,10 @@ function showAccess(failure) {
 	}
 	const { scopes, subject, expires, signed_in: signedIn } = about.access;
 	const level = about.read_only ? "Read only" : scopes.includes("admin:*") ? "Full access" : scopes.includes("write:*") ? "Read and write" : "Limited writes";
+	const close = () => {
+		dismissFailure();
+		document.getElementById("sign-out")?.focus();
+	};
 	render(document.getElementById("access"),
 		h("button", { type: "button", class: "holder", popovertarget: "scopes", title: scopes.join(" ") }, subject && h("b", null, `${subject} `), level),
 		h("div", { id: "scopes", popover: true }, facts([
@@ -102,7 +115,8 @@ function showAccess(failure) {
 			["Expires", expires && time(expires)],
 		])),
 		signedIn && h("button", { type: "button", id: "sign-out", onclick: signOut }, "Sign out"),
-		failure && h("p", { class: "refused", role: "alert" }, failure));
+		failure && h("div", { class: "refused", role: "alert" }, h("p", null, failure),
+			h("button", { type: "button", "aria-label": "Close the message", onclick: close }, "×")));
 }
 
 otherTabs.onmessage = checkSession;
