@@ -57,9 +57,20 @@ check_runtimes() {
 	fi
 }
 
-# install_tools installs the Debian packages of the programs that are missing. It fails if it cannot install them.
-install_tools() {
+# install_missing PROGRAM:PACKAGE... installs the Debian packages of the programs that are missing, or fails.
+install_missing() {
 	local tool missing=()
+	for tool in "$@"; do
+		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+	done
+	if [ ${#missing[@]} -gt 0 ] && ! apt_get install -y --no-install-recommends "${missing[@]}"; then
+		echo "cannot install ${missing[*]}: install these programs, or run as root on Debian" >&2
+		return 1
+	fi
+}
+
+# install_tools installs the programs that most parts need.
+install_tools() {
 	check_runtimes
 	# The shim of a version manager takes longer to start than Python itself, and the tests start hundreds of interpreters.
 	if [ ! -d "$temporary/python" ]; then
@@ -68,14 +79,8 @@ install_tools() {
 		chmod +x "$temporary/python/python3"
 	fi
 	PATH=$temporary/python:$PATH
-	for tool in chromium:chromium curl:curl gcc:gcc ip:iproute2 openssl:openssl \
-		shellcheck:shellcheck systemd-analyze:systemd xxd:xxd; do
-		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
-	done
-	if [ ${#missing[@]} -gt 0 ] && ! apt_get install -y --no-install-recommends "${missing[@]}"; then
-		echo "cannot install ${missing[*]}: install these programs, or run as root on Debian" >&2
-		return 1
-	fi
+	install_missing chromium:chromium curl:curl gcc:gcc ip:iproute2 openssl:openssl \
+		shellcheck:shellcheck systemd-analyze:systemd xxd:xxd
 	unpack_server prometheus bin prometheus promtool
 	unpack_server nginx sbin nginx
 }

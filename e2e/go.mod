@@ -5,6 +5,7 @@ go 1.27.0
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/cockroachdb/pebble/v2 v2.1.7
+	github.com/gorilla/websocket v1.5.3 // e2e/browser drives Firefox with WebDriver BiDi; x/net/websocket sends an Origin, which Firefox rejects
 	github.com/libp2p/go-libp2p v0.55.0
 	github.com/libp2p/go-yamux/v5 v5.1.0
 	github.com/mosaik-go/mosaik v0.0.0

@@ -26,10 +26,11 @@ import (
 // timeout limits each command and each wait for a condition on a page.
 const timeout = 30 * time.Second
 
-// browser is a running Chromium.
+// browser is a running Chromium or Firefox.
 type browser struct {
-	t    testing.TB
-	send io.WriteCloser
+	t       testing.TB
+	send    io.WriteCloser
+	firefox *firefox // nil for Chromium
 
 	mu      sync.Mutex // guards the following fields, and writes to send
 	next    int
@@ -149,6 +150,9 @@ func (b *browser) read(from io.Reader) {
 		}
 		tab := b.tabs[m.SessionID]
 		b.mu.Unlock()
+		if m.Method == "Page.javascriptDialogOpening" { // The page asks before it discards a draft.
+			go b.do(m.SessionID, "Page.handleJavaScriptDialog", object{"accept": true}, nil)
+		}
 		if tab != nil {
 			tab.recordError(m.Method, m.Params)
 		}
@@ -193,7 +197,10 @@ func (t *tab) takeErrors() []string {
 }
 
 // do sends a DevTools command and decodes its result into result, unless result is nil.
-func (b *browser) do(session, method string, params, result any) error {
+func (b *browser) do(session, method string, params object, result any) error {
+	if b.firefox != nil {
+		return b.firefox.do(session, method, params, result)
+	}
 	c := make(chan reply, 1)
 	b.mu.Lock()
 	if b.exitErr != nil {

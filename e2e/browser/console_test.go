@@ -43,8 +43,10 @@ type console struct {
 }
 
 // openConsole reads the scripts and styles from their directory, so a test binary sees changes without a rebuild.
-func openConsole(t *testing.T) *console {
-	c, key := &console{browser: openBrowser(t), net: openNode(t)}, must(jwt.GenerateKey("EdDSA"))
+func openConsole(t *testing.T) *console { return openConsoleIn(t, openBrowser(t)) }
+
+func openConsoleIn(t *testing.T, b *browser) *console {
+	c, key := &console{browser: b, net: openNode(t)}, must(jwt.GenerateKey("EdDSA"))
 	mux := http.NewServeMux()
 	revoked := filepath.Join(t.TempDir(), "revoked")
 	check(os.WriteFile(revoked, nil, 0o600))

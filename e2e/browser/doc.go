@@ -1,5 +1,5 @@
-// Package browser tests the web page in Chromium, against networks of real processes. It also has tools for developing
-// the page:
+// Package browser tests the web page in Chromium, and its job console also in Firefox, against networks of real
+// processes. It also has tools for developing the page:
 //
 //	go test -C e2e ./browser -browser.serve=127.0.0.1:7070     # serve a busy network until Ctrl-C
 //	go test -C e2e ./browser -browser.pictures=DIR             # screenshots of all views in four sizes, dark and light

@@ -1,11 +1,14 @@
 package browser
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -49,6 +52,49 @@ func TestCommandShowsMissingVoter(t *testing.T) {
 	page.expectClean()
 	page.signOut()
 	page.showsLogin("")
+}
+
+// A voter that stays away while the other nodes restart remains one problem, and keeps its name, address and directory.
+func TestMissingVoterOutlastsRestarts(t *testing.T) {
+	tier.Need(t, tier.CI, "it builds and runs the command")
+	browser, dir := openBrowser(t), t.TempDir()
+	program := filepath.Join(dir, "mosaik")
+	check(build.Programs(program, nil, "./cmd/mosaik"))
+	nodes, urls := make(map[string]*proctest.Process), make(map[string]string)
+	start := func(names ...string) {
+		for _, name := range names {
+			address := cmp.Or(must(url.Parse(urls[name])).Host, "127.0.0.1:0")
+			cmd := exec.Command(program, "node", t.Name(), "--name", name, "--data", filepath.Join(dir, name), "--members", "3", "--map", "prices", "--http", address)
+			nodes[name] = proctest.Start(t, cmd, proctest.MergeStderr())
+			urls[name] = nodes[name].Expect(`serving the page and the API.* url=(\S+)`)[1]
+		}
+	}
+	stop := func(name string) {
+		nodes[name].Signal(syscall.SIGTERM) // The node leaves the catalog at once, as it does five minutes after a crash.
+		check(nodes[name].Wait())
+	}
+	start("n1", "n2", "n3")
+	page := browser.open(urls["n1"])
+	page.wait("three voters with stores", "document.querySelector('.pips')?.textContent === '3' && document.querySelectorAll('[aria-label=Storage] tbody tr').length === 3")
+	page.shows("No problems")
+
+	stop("n1")
+	page.shows("No connection since .*: n1 does not respond[^]*The current state is unknown")
+	page.wait("links to the other pages", fmt.Sprintf("[...document.querySelectorAll('#lost a')].map((a) => a.href).join() === %q", urls["n2"]+","+urls["n3"]))
+	page.photograph("server-lost")
+	stop("n3")
+	stop("n2")
+	start("n1", "n2")
+	check(page.eval("window.old = true", nil))
+	page.must("Page.reload", object{}, nil)
+	// This problem has a longer grace period than the notes about addresses.
+	const headline = "[...document.querySelectorAll('.problem h3 a')].find((e) => e.textContent === 'n3 does not respond')"
+	page.wait("the missing voter", "!window.old && "+headline)
+	if text := page.text(); strings.Contains(text, "configured address") {
+		t.Errorf("the page reports an address that nobody has configured:\n%s", text)
+	}
+	page.wait("the link to the node", clicked(headline))
+	page.wait("the address and the directory", fmt.Sprintf("[%q, %q].every((text) => document.querySelector('[aria-label=About]')?.innerText.includes(text))", urls["n3"], filepath.Join(dir, "n3")))
 }
 
 // The advice about dead letters leads to the failed jobs, and messages do not name Go packages.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 )
 
@@ -42,8 +43,14 @@ func (t *tab) selectJobs(labels ...string) {
 	}
 }
 
-func TestConsoleManagesJobs(t *testing.T) {
-	c := openConsole(t)
+func TestConsoleManagesJobs(t *testing.T) { manageJobs(t, openConsole(t)) }
+
+func TestConsoleManagesJobsInFirefox(t *testing.T) {
+	tier.Need(t, tier.CI, "it starts a second browser")
+	manageJobs(t, openConsoleIn(t, openFirefox(t)))
+}
+
+func manageJobs(t *testing.T, c *console) {
 	q := openInvoices(t, c)
 	page := c.signIn("queues", "write:queue/invoices")
 	page.shows(`invoices\s+56\s+1\s+1\s+5\s`)
