@@ -62,7 +62,8 @@ func (w *Workers) PlanMove(to, oldest uint64, now int64) (m Move, jobs []Skipped
 		return m, jobs
 	}
 	states := q.States(now)
-	m.Restarts, m.Repeated, m.Claims, m.DeadLetters = true, finished, states[JobTaken], states[JobFailed]
+	m.Restarts, m.Repeated = true, finished
+	m.Claims, m.DeadLetters = states[JobTaken], states[JobFailed]
 	m.Skipped += to - min(max(w.Next, oldest), to)
 	return m, jobs
 }
