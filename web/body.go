@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	displaynames "github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // bodyCopies is the memory that a request needs, as a multiple of the size of its body.
@@ -190,19 +191,6 @@ func (b *requestBody) defaultIncrement() {
 	}
 }
 
-// reserveList waits for the memory that a request needs for the elements of a list in its body. A small list needs no
-// reservation.
-func (s *server) reserveList(ctx context.Context, size int) (free func(), err error) {
-	if int64(size) < s.limits.smallBody {
-		return func() {}, nil
-	}
-	memory, err := s.memory.reserve(ctx, forResults, size)
-	if err != nil {
-		return nil, err
-	}
-	return memory.release, nil
-}
-
 const (
 	// batchItemMemory is the memory for an item of a batch in addition to its text, in bytes.
 	batchItemMemory = 24
@@ -210,26 +198,25 @@ const (
 	maxBatchItems = 1 << 20
 )
 
-// batchItems splits the body of a batch into its items. It counts them first, and reserves memory until free is called.
-func batchItems(ctx context.Context, c *call) (_ []collections.JSON, free func(), err error) {
+// batchItems splits the body of a batch into its items. It counts them first, and reserves memory for them.
+func batchItems(ctx context.Context, c *call) ([]collections.JSON, error) {
 	body := jsonvalue.Raw(c.body.trimmed())
 	if !json.Valid(body) {
-		return nil, nil, invalidf("", "the body must be one JSON array of items: %v", json.Unmarshal(body, new(struct{})))
+		return nil, invalidf("", "the body must be one JSON array of items: %v", json.Unmarshal(body, new(struct{})))
 	}
 	if !body.IsArray() {
-		return nil, nil, invalidf("", "the body must be a JSON array of items")
+		return nil, invalidf("", "the body must be a JSON array of items")
 	}
 	n := body.Len()
 	if n > maxBatchItems {
-		return nil, nil, fmt.Errorf("%w: the batch has %d items, and the limit is %d", groups.ErrTooLarge, n, maxBatchItems)
+		return nil, fmt.Errorf("%w: the batch has %d items, and the limit is %d", groups.ErrTooLarge, n, maxBatchItems)
 	}
-	free, err = c.reserveList(ctx, n*batchItemMemory)
-	if err != nil {
-		return nil, nil, err
+	if err := c.results.Reserve(ctx, n*batchItemMemory, clientopt.Fetched); err != nil {
+		return nil, err
 	}
 	values := make([]collections.JSON, n)
 	for i, item := range body.Elements() {
 		values[i] = collections.JSON(item)
 	}
-	return values, free, nil
+	return values, nil
 }

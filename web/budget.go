@@ -15,6 +15,7 @@ type memoryUse int
 
 const (
 	forBodies        memoryUse = iota // large request bodies and their conversion
+	forMediumResults                  // like forResults below largeResult, so that these do not queue behind larger ones
 	forResults                        // decoded lists, pages and large responses
 	forSubscribers                    // the backlogs that subscribers are reading
 	forWaitingBodies                  // like forBodies, for function calls and long polls, which wait for other requests
@@ -24,7 +25,7 @@ const (
 // budget limits the memory that requests and subscribers hold beyond their small, fixed buffers. It grants each use at most
 // half of the limit, so that one kind of client cannot block the others. It is safe for concurrent use.
 //
-// Only the holder of memory forBodies may wait for a second reservation, and only forResults, so waiting cannot deadlock.
+// Only the holder of memory forBodies may wait for a second reservation, and only for a result, so waiting cannot deadlock.
 type budget struct {
 	limit int // bytes
 	slack int // bytes; see hardLimit
@@ -86,11 +87,14 @@ func (b *budget) charge(use memoryUse, size int) *reservation {
 	return r
 }
 
-// usage returns the number of bytes that a use holds.
-func (b *budget) usage(use memoryUse) int {
+// usage returns the number of bytes that some uses hold.
+func (b *budget) usage(uses ...memoryUse) (total int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.used[use]
+	for _, use := range uses {
+		total += b.used[use]
+	}
+	return total
 }
 
 // hardLimit replaces limit for the decisions that reject a request instead of delaying it.

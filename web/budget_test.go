@@ -108,9 +108,12 @@ func TestCatchUpWaitsForMemory(t *testing.T) {
 		occupied := memory.charge(forSubscribers, memory.limit/2)
 		subscribe(c.t, c.handlers[0], "of=maps/c/1", "").expect("reset", "put", "ready")
 		events := subscribe(c.t, c.handlers[0], "of=maps/c", "")
-		events.expect("reset", `"key":"0"`)
-		occupied.release()
+		start := time.Now()
+		time.AfterFunc(time.Second, occupied.release)
 		events.expect("reset", `"key":"0"`, `"key":"1"`, `"key":"2"`, `"key":"3"`, "ready")
+		if time.Since(start) < time.Second {
+			c.t.Error("the reset has not waited")
+		}
 		synctest.Wait()
 		if used := memory.usage(forSubscribers); used != 0 {
 			c.t.Errorf("a subscriber that is up to date holds %d bytes", used)
@@ -124,11 +127,10 @@ func TestStalledResponsesAreBounded(t *testing.T) {
 		memory := &c.handlers[0].(*server).memory
 		memory.limit = 1 << 20
 		c.want(0, 200, "", "PUT maps/c?key=large", `"`+strings.Repeat("x", 200_000)+`"`)
-		occupied := memory.charge(forResults, 1)
+		occupied := memory.charge(forMediumResults, 1)
 		c.want(0, 429, "memory", "GET maps/c?key=large&timeout=1s", "") // It needs a reservation.
 		occupied.release()
 		c.want(0, 200, "", "PUT maps/c?key=medium", `"`+strings.Repeat("x", 100_000)+`"`)
-		time.Sleep(largeValuePeriod)
 		var stalled []func()
 		for range 10 {
 			stalled = append(stalled, c.stall(0, "GET maps/c?key=medium"))
@@ -137,7 +139,7 @@ func TestStalledResponsesAreBounded(t *testing.T) {
 		c.want(0, 429, "memory", "GET maps/c?key=medium", "")
 		c.want(0, 429, "memory", "GET maps/c?timeout=1s", "")
 		c.want(0, 200, "", "PUT maps/c?key=small", `"x"`)
-		full := memory.charge(forResults, memory.limit/2)
+		full := memory.charge(forResults, memory.limit)
 		c.want(0, 429, `"effect":"none"`, "PUT maps/c?key=small", `"y"`)
 		c.want(0, 200, `"x"`, "GET maps/c?key=small", "")
 		full.release()

@@ -83,7 +83,8 @@ func (c *call) attempt(ctx context.Context, deadline time.Time, policy quorumPol
 	}
 }
 
-// serveWithTypes reads the types of the open collection and calls the route handler with transferCtx.
+// serveWithTypes reads the types of the open collection and calls the route handler with transferCtx. It repeats a read
+// that has had to wait for memory.
 func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error) {
 	if c.route.claims && c.heartbeat != 0 {
 		c.collection.listeners.Add(1)
@@ -92,25 +93,19 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 	if err := c.collection.loadTypes(ctx); err != nil {
 		return response{}, err
 	}
-	mayBeLarge := c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()
-	if mayBeLarge && c.route.class(c.params) != classLongPoll { // A long poll would block other reads while it waits.
-		if err := c.reserveReadMemory(ctx); err != nil {
+	for {
+		res, err := c.serveOnce(transferCtx)
+		memory := c.results.rewind()
+		// A page that the refusal has only shortened has no error.
+		refused := !c.route.writes() && memory != nil && (errors.Is(err, errAwaitMemory) || !memory.isGranted())
+		if !refused {
+			return res, err
+		}
+		if err := memory.wait(ctx); err != nil {
 			return response{}, err
 		}
+		delete(c.params, waitParam.name) // A long poll has found its result, and must not wait again with a reservation.
 	}
-	res, err := c.serveOnce(transferCtx)
-	if value, _ := res.value.(storedJSON); err == nil {
-		c.collection.largeValues.record(max(len(value), len(c.body.data)))
-	}
-	return res, err
-}
-
-// reserveReadMemory reserves the memory for a page or a large value, unless the call already has it.
-func (c *call) reserveReadMemory(ctx context.Context) (err error) {
-	if c.readMemory == nil {
-		c.readMemory, err = c.memory.reserve(ctx, forResults, readMemory+c.collection.largeValues.extraMemory())
-	}
-	return err
 }
 
 // openCollection acquires c.collection, and waits until it can serve the call. The caller must release

@@ -43,19 +43,20 @@ func putEphemeral(ctx context.Context, c *call) (response, error) {
 		case !time.Now().Before(until):
 			return response{}, errorf(functions.Aborted, "the map %q already has the key %.80s", c.collection.key.name, key)
 		}
-		if err := awaitFreeKey(ctx, m, key, until); err != nil {
+		if err := awaitFreeKey(ctx, c, key, until); err != nil {
 			return response{}, err
 		}
 	}
 }
 
 // awaitFreeKey waits until a key is absent or the time has come. It only reads, so waiting adds nothing to the Raft log.
-func awaitFreeKey(ctx context.Context, m *jsonMap, key collections.JSON, until time.Time) error {
+func awaitFreeKey(ctx context.Context, c *call, key collections.JSON, until time.Time) error {
 	for exists := true; exists && time.Now().Before(until); {
+		c.results.release() // The existing value is not part of the response.
 		var err error
 		select {
 		case <-time.After(min(freeKeyInterval, time.Until(until))):
-			_, exists, err = m.Get(ctx, key)
+			_, exists, err = handleOf[*jsonMap](c).Get(ctx, key)
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}

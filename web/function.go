@@ -154,7 +154,7 @@ func (w *itemWriter) write(text string) error {
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Accel-Buffering", "no")
 	}
-	free, _ := c.holdResponse(len(text), true)
+	free, _ := c.holdResponse(len(text))
 	defer free()
 	return writeAndFlush(c.w, []byte(text), c.limits.writeTimeout)
 }

@@ -43,7 +43,6 @@ type cachedCollection struct {
 	listeners     atomic.Int64                       // requests that need to learn of an outage quickly
 	wasOnline     atomic.Bool                        // the collection has been online since it was opened
 	declaredTypes atomic.Pointer[collections.Status] // cached by heldCollection.loadTypes; nil until the types are declared
-	largeValues   largeValues                        // a large value was read or written
 	filters       atomic.Int32                       // running watches with a filter; see maxFilteredWatches
 }
 

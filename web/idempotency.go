@@ -171,6 +171,7 @@ func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (respo
 // deduplicates it, execute forgets the key, so that a retry runs as a new attempt.
 func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest, c *call) {
 	defer close(req.done)
+	defer c.results.release()                                                    // The HTTP request may have ended already.
 	panics.Handle(func() { ic.runRequest(ctx, req, c) }, func(p *panics.Panic) { // net/http does not guard this goroutine.
 		p.Log(node.Of(c.net).Logger, "panic in an HTTP API request")
 		req.err = &problem{Code: codeName(functions.Internal), Message: "internal server error; see the server's log", Effect: effectUnknown}

@@ -43,11 +43,9 @@ func pauseQueueHandler(paused bool) func(context.Context, *call) (response, erro
 func bulkHandler(apply func(*jsonQueue, context.Context, ...collections.JSON) (collections.Outcome[int], error)) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
 		var body jobKeys
-		free, err := decodeLists(ctx, c, c.body.decodeObject, &body)
-		if err != nil {
+		if err := decodeLists(ctx, c, c.body.decodeObject, &body); err != nil {
 			return response{}, err
 		}
-		defer free()
 		keys := make([]collections.JSON, len(body.Keys))
 		for i, key := range body.Keys {
 			keys[i] = collections.JSON(key)

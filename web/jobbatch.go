@@ -87,7 +87,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
 	}
-	out.IDs = idsIfLarge(c, out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
+	out.IDs = idsIfLarge(out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
 	return response{value: out}, err
 }
 
@@ -105,7 +105,7 @@ func runItemBatch(ctx context.Context, c *call) (response, error) {
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))
 	}
-	out.IDs = idsIfLarge(c, out.Jobs, func(j logJob) (string, int) { return j.ID, len(j.Value) })
+	out.IDs = idsIfLarge(out.Jobs, func(j logJob) (string, int) { return j.ID, len(j.Value) })
 	return response{value: out}, err
 }
 
@@ -122,7 +122,7 @@ func startBatch(ctx context.Context, c *call) (batch clientopt.JobBatch, extende
 	if in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen {
 		return batch, nil, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
 	}
-	batch = clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease(), Reserve: c.reserveBatchMemory}
+	batch = clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
 	for _, done := range in.Done {
 		if len(done.Result) > maxBatchResult {
 			return batch, nil, invalidf("result", "a result in a batch has at most %d bytes; complete the job separately", maxBatchResult)
@@ -131,9 +131,6 @@ func startBatch(ctx context.Context, c *call) (batch clientopt.JobBatch, extende
 		batch.Done = append(batch.Done, clientopt.Completion{Token: token, Result: done.Result})
 	}
 	extended, err = extendJobs(ctx, c, in.Extend)
-	if err == nil && len(in.Take) > 0 && c.collection.largeValues.recent() { // No lease runs during this wait.
-		err = c.reserveReadMemory(ctx)
-	}
 	return batch, extended, err
 }
 
@@ -153,22 +150,12 @@ func checkBatchLengths(body jsonvalue.Raw) error {
 	return nil
 }
 
-// reserveBatchMemory implements [clientopt.JobBatch.Reserve].
-func (c *call) reserveBatchMemory(ctx context.Context, size int) error {
-	if size < largeValue {
-		return nil
-	}
-	return c.reserveReadMemory(ctx)
-}
-
-// idsIfLarge returns the IDs of jobs whose values exceed largeBatch, and otherwise nil. It records their sizes for the reservations
-// of later calls.
-func idsIfLarge[J any](c *call, jobs []J, describe func(J) (id string, size int)) []string {
+// idsIfLarge returns the IDs of jobs whose values exceed largeBatch, and otherwise nil.
+func idsIfLarge[J any](jobs []J, describe func(J) (id string, size int)) []string {
 	ids, total := make([]string, len(jobs)), 0
 	for i, j := range jobs {
 		id, size := describe(j)
 		ids[i], total = id, total+size
-		c.collection.largeValues.record(size)
 	}
 	if total <= largeBatch {
 		return nil

@@ -263,20 +263,16 @@ func TestBatchReservesMemory(t *testing.T) {
 	withCluster(t, []*kind{queueKind, logKind}, func(c *cluster) {
 		memory := &c.handlers[1].(*server).memory
 		for source, target := range batchSources {
-			c.want(0, 200, "", "POST "+target, jsonStringOfSize(largeValue))
+			c.want(0, 200, "", "POST "+target, jsonStringOfSize(128<<10))
 			time.Sleep(time.Second)
-			// The first batch learns the size of the job only after its claim, and the second expects a large job.
-			for i, effect := range []string{"unknown", "none"} {
-				taken := memory.charge(forResults, memory.limit/2)
-				body := fmt.Sprintf(`{"worker":"w","take":[%d]}`, i+1)
-				if r := c.do(1, "POST "+source+"/jobs/batch", body); !strings.Contains(r.body, `"effect":"`+effect+`"`) || !strings.Contains(r.body, "MiB of memory") {
-					c.t.Errorf("without memory, a batch of %s got %.300s", source, r.body)
-				}
-				taken.release()
-				c.want(1, 200, `"attempt":1`, "POST "+source+"/jobs/batch", `{"worker":"w","take":[1]}`)
+			taken, body := memory.charge(forMediumResults, memory.limit/2), `{"worker":"w","take":[1]}`
+			if r := c.do(1, "POST "+source+"/jobs/batch", body); !strings.Contains(r.body, `"effect":"unknown"`) || !strings.Contains(r.body, "MiB of memory") {
+				c.t.Errorf("without memory, a batch of %s got %.300s", source, r.body)
 			}
+			taken.release()
+			c.want(1, 200, `"attempt":1`, "POST "+source+"/jobs/batch", body)
 		}
-		if used := memory.usage(forResults); used != 0 {
+		if used := memory.usage(forMediumResults); used != 0 {
 			c.t.Errorf("%d bytes are still reserved", used)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // jobSpec is the JSON form of a [collections.JobSpec].
@@ -81,11 +82,9 @@ func jobResultRoutes() []*route {
 
 func completeJob(ctx context.Context, c *call) (response, error) {
 	var body completion
-	free, err := decodeLists(ctx, c, c.body.decodeSettings, &body)
-	if err != nil {
+	if err := decodeLists(ctx, c, c.body.decodeSettings, &body); err != nil {
 		return response{}, err
 	}
-	defer free()
 	if scopes, name := scopesOf(c.http), c.collection.key.name; len(body.Next) > 0 && !scopes.Allows(scope.Write, queueKind.Name, name) {
 		if err := requireAccess(scopes, scope.Produce, queueKind.Name, name); err != nil {
 			return response{}, err
@@ -93,6 +92,7 @@ func completeJob(ctx context.Context, c *call) (response, error) {
 	}
 	next := make([]jsonJobSpec, len(body.Next))
 	for i := range next {
+		var err error
 		if next[i], err = body.Next[i].convert(fmt.Sprintf("next[%d]", i), c.collection.types.Priorities); err != nil {
 			return response{}, err
 		}
@@ -101,19 +101,16 @@ func completeJob(ctx context.Context, c *call) (response, error) {
 	return c.pathParams.jobResponse(handleOf[*jsonQueue](c).CompleteLeaseWith(ctx, token, body.Result, next...))
 }
 
-// decodeLists decodes a body that is an object with lists into v. It reserves memory for their elements until free is called.
-func decodeLists(ctx context.Context, c *call, decode func(any) error, v any) (free func(), err error) {
+// decodeLists decodes a body that is an object with lists into v, after it has reserved memory for their elements.
+func decodeLists(ctx context.Context, c *call, decode func(any) error, v any) error {
 	n, err := countOperations(c.body.trimmed())
+	if err == nil {
+		err = c.results.Reserve(ctx, n*operationMemory, clientopt.Fetched)
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if free, err = c.reserveList(ctx, n*operationMemory); err != nil {
-		return nil, err
-	}
-	if err = decode(v); err != nil {
-		free()
-	}
-	return free, err
+	return decode(v)
 }
 
 func getJobStatus(ctx context.Context, c *call) (response, error) {

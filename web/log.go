@@ -159,11 +159,10 @@ func appendItem(ctx context.Context, c *call) (response, error) {
 }
 
 func appendBatch(ctx context.Context, c *call) (response, error) {
-	values, free, err := batchItems(ctx, c)
+	values, err := batchItems(ctx, c)
 	if err != nil {
 		return response{}, err
 	}
-	defer free()
 	res, err := c.appendToLog(ctx, func() ([]collections.JSON, error) { return values, nil })
 	if _, ok := errors.AsType[*codec.FieldError](err); ok {
 		p := toProblem(err)
@@ -250,19 +249,21 @@ func readLog(ctx context.Context, c *call) (response, error) {
 	return response{value: page}, err
 }
 
-// awaitItem waits until the log has an item at a position or the call's wait has passed, and then reserves the memory for a page.
-// It returns a position that still addresses that item, which "next" would not.
+// awaitItem waits until the log has an item at a position or the call's wait has passed. It returns a position that still
+// addresses that item, which "next" would not.
 func (c *call) awaitItem(ctx context.Context, from collections.Position) (_ collections.Position, err error) {
 	l := handleOf[*jsonLog](c)
 	if from == collections.Next() {
 		if from, _, err = l.Resolve(ctx, from); err != nil {
 			return from, err
 		}
+		c.params[fromParam.name] = from.String() // for a repetition of the read
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.params.wait())
 	defer cancel()
 	for range l.Tail(waiting, from) { // Read reports any error again, so it is ignored here.
 		break
 	}
-	return from, c.reserveReadMemory(ctx)
+	c.results.release() // Read fetches the item again.
+	return from, nil
 }

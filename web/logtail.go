@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 const tailPath = "api/logs/{name}/tail"
@@ -44,10 +45,29 @@ type logTail struct {
 	output tailOutput
 	from   collections.Position // of the next item
 	next   uint64               // the offset of that item
+	limit  batchLimit
+}
+
+// batchLimit is a [clientopt.Reserver] that refuses the batches of items that a tail has no memory for.
+type batchLimit struct {
+	allowed int // bytes
+	largest int // size of the largest batch above freeBatch since the last turn started, in bytes
+}
+
+func (l *batchLimit) Reserve(_ context.Context, size int, _ clientopt.Stage) error {
+	if size > freeBatch {
+		l.largest = max(l.largest, size)
+	}
+	if size > max(l.allowed, freeBatch) {
+		return errAwaitMemory
+	}
+	return nil
 }
 
 const (
-	// turnMemory covers a batch of items and the events in the output.
+	// freeBatch is the size of a batch that needs no reservation. The first batch of a read ends soon after half of it.
+	freeBatch = 128 << 10
+	// turnMemory covers a batch of small items and the events in the output.
 	turnMemory = 4 << 20
 	// turnDuration is the time after which a turn ends, so that a slow client leaves the memory to others.
 	turnDuration = 250 * time.Millisecond
@@ -101,13 +121,6 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	if err := c.openCollection(ctx, logKind, c.pathParams["name"], policy); err != nil {
 		return start, c.annotate(err, false)
 	}
-	if c.collection.largeValues.recent() { // The read below may fetch a large item.
-		memory, err := c.memory.reserve(ctx, forSubscribers, turnMemory+c.collection.largeValues.extraMemory())
-		if err != nil {
-			return start, err
-		}
-		defer memory.release()
-	}
 	stop := func() bool { return true }
 	if reachable := c.collection.reachable(); policy.aborts(c.collection.cachedCollection) && reachable.Err() == nil {
 		stop = context.AfterFunc(reachable, cancel)
@@ -115,15 +128,14 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	l := handleOf[*jsonLog](c)
 	if start.id, start.offset, err = l.Resolve(ctx, from); err == nil {
 		start.from = start.id
-		var first collections.Item[collections.JSON]
-		for first, err = range l.Read(ctx, from, collections.Next()) {
+		for _, err = range l.Read(context.WithValue(ctx, clientopt.ReserverKey{}, new(batchLimit)), from, collections.Next()) {
 			break
 		}
-		c.collection.largeValues.record(len(first.Value)) // Otherwise sendSmallAmount would also fetch and discard a large item.
 	}
 	aborted := !stop()
 	switch {
-	case errors.Is(err, collections.ErrTrimmed):
+	case errors.Is(err, errAwaitMemory) && (from == collections.Oldest() || from == collections.Next()):
+	case errors.Is(err, errAwaitMemory), errors.Is(err, collections.ErrTrimmed): // A refused batch may hide a loss.
 		start.from = from // Only the original position shows whether the loss is an estimate.
 	case err != nil && !errors.Is(err, collections.ErrUndecodable):
 		return start, c.annotate(err, aborted)
@@ -135,7 +147,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 func (t *logTail) run(start tailStart) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ctx, cancel := context.WithCancel(t.ctx)
+	ctx, cancel := context.WithCancel(context.WithValue(t.ctx, clientopt.ReserverKey{}, &t.limit))
 	defer cancel()
 	wg.Go(func() {
 		defer cancel()
@@ -144,7 +156,8 @@ func (t *logTail) run(start tailStart) error {
 	defer t.endWithoutQuorum(t.collection.cachedCollection, cancel)()
 	_, err := t.output.add(start.id.String(), startEvent{"start", start.offset})
 	for err == nil {
-		if !t.collection.largeValues.recent() || t.next >= t.end(ctx) { // Otherwise the next item may be large.
+		if t.limit.largest == 0 || t.next >= t.end(ctx) { // Otherwise a distant member would send each large batch twice.
+			t.limit = batchLimit{}
 			err = t.sendSmallAmount(ctx)
 		}
 		if err == nil {
@@ -162,7 +175,8 @@ func (t *logTail) end(ctx context.Context) uint64 {
 	return end
 }
 
-// sendSmallAmount sends items as they arrive. It returns nil before an item that would exceed maxUnsent bytes in total.
+// sendSmallAmount sends items as they arrive. It returns nil before a large batch, or an item that would exceed maxUnsent
+// bytes in total.
 func (t *logTail) sendSmallAmount(ctx context.Context) error {
 	sent := 0
 	for item, unavailable := range handleOf[*jsonLog](t.call).Tail(ctx, t.from) {
@@ -183,7 +197,9 @@ func (t *logTail) takeTurn(ctx context.Context) error {
 	if !t.output.awaitRoom(ctx) {
 		return context.Cause(ctx)
 	}
-	memory, err := t.memory.reserve(ctx, forSubscribers, turnMemory+t.collection.largeValues.extraMemory())
+	size := max(turnMemory, responseCopies*t.limit.largest)
+	t.limit = batchLimit{allowed: size / (responseCopies - 1)} // The margin lets a slightly larger batch pass.
+	memory, err := t.memory.reserve(ctx, forSubscribers, size)
 	if err != nil {
 		return err
 	}
@@ -226,6 +242,8 @@ func (t *logTail) sendBacklog(ctx context.Context) error {
 func (t *logTail) send(item collections.Item[collections.JSON], unavailable error) (size int, err error) {
 	var event any
 	switch loss, trimmed := errors.AsType[*collections.TrimmedError](unavailable); {
+	case errors.Is(unavailable, errAwaitMemory): // The iteration ends, and the next turn has the memory.
+		return 0, nil
 	case trimmed:
 		event = trimmedEvent{"trimmed", loss.Lost, loss.Oldest, loss.Estimated}
 	case unavailable == nil || errors.Is(unavailable, collections.ErrUndecodable):
@@ -233,7 +251,6 @@ func (t *logTail) send(item collections.Item[collections.JSON], unavailable erro
 	default:
 		return 0, unavailable
 	}
-	t.collection.largeValues.record(len(item.Value))
 	t.from, t.next = item.Resume(), item.Offset+1
 	return t.output.add(t.from.String(), event)
 }

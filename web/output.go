@@ -3,74 +3,21 @@ package web
 import (
 	"net/http"
 	"slices"
-	"sync/atomic"
 	"time"
-
-	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 )
 
-const (
-	// readMemory is reserved while a page or a large value is read. The response is then charged with its actual size.
-	readMemory = 6 << 20
-	// The size of a value is unknown before it is read. Once a request has read or written largeValue bytes, the reads of its
-	// collection reserve memory for largeValuePeriod.
-	largeValue       = 128 << 10
-	largeValuePeriod = time.Minute
-	// hugeValue is the size above which readMemory and turnMemory do not cover a value.
-	hugeValue = 1 << 20
-)
-
-// largeValues records when a large value and a huge value were last seen. It is safe for concurrent use.
-type largeValues struct{ large, huge atomic.Pointer[time.Time] }
-
-// record notes a value of size bytes.
-func (v *largeValues) record(size int) {
-	if size >= largeValue {
-		v.large.Store(new(time.Now()))
-	}
-	if size > hugeValue {
-		v.huge.Store(new(time.Now()))
-	}
-}
-
-// recent reports whether a large value was seen within largeValuePeriod.
-func (v *largeValues) recent() bool { return isRecent(v.large.Load()) }
-
-// extraMemory returns the bytes that a read must reserve in addition, because it may fetch a huge value.
-func (v *largeValues) extraMemory() int {
-	if isRecent(v.huge.Load()) {
-		return 2 * sizelimit.Max
-	}
-	return 0
-}
-
-func isRecent(at *time.Time) bool { return at != nil && time.Since(*at) < largeValuePeriod }
-
-// maxPageEncoders is the number of pages that a server encodes at a time. Encoding briefly needs three times the memory of a page.
-const maxPageEncoders = 2
-
-// pageEncoders is a semaphore with maxPageEncoders slots.
-type pageEncoders chan struct{}
-
-// encode is encodeBody for a successful response. A page waits for a slot.
-func (e pageEncoders) encode(v any, isPage bool) (status int, body *[]byte) {
-	if isPage {
-		e <- struct{}{}
-		defer func() { <-e }()
-	}
-	return encodeBody(http.StatusOK, v)
-}
-
-// holdResponse charges a large response to the budget until free is called. If other clients have left too many responses
-// unread, it fails unless the response is required, because the request has had an effect or has reserved memory.
-func (s *server) holdResponse(size int, required bool) (free func(), err error) {
-	switch {
-	case int64(size) < s.limits.smallBody:
+// holdResponse replaces the call's reservation with the size of an encoded response, until free is called. If other clients have
+// left too many responses unread, it fails unless the request has had an effect or has reserved memory.
+func (c *call) holdResponse(size int) (free func(), err error) {
+	defer c.results.release()
+	switch use := c.route.memoryUse(size); {
+	case int64(size) < c.limits.smallBody:
 		return func() {}, nil
-	case !required && s.memory.usage(forResults) > s.memory.hardLimit()/2:
-		return nil, s.memory.errNoMemory()
+	case !c.route.writes() && c.results.rewind() == nil && c.memory.usage(use) > c.memory.hardLimit()/2:
+		return func() {}, c.memory.errNoMemory()
+	default:
+		return c.memory.charge(use, size).release, nil
 	}
-	return s.memory.charge(forResults, size).release, nil
 }
 
 // writeSteadily writes output of any size. The timeout applies to each part of flushThreshold bytes, so that it ends only

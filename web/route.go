@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -50,8 +49,19 @@ type route struct {
 // writes reports whether the route can have side effects.
 func (r *route) writes() bool { return !isSafeMethod(r.method) }
 
-// paged reports whether the route responds with a page of a listing.
-func (r *route) paged() bool { return slices.Contains(r.params, limitParam) }
+// largeResult is the size in bytes from which a response counts forResults.
+const largeResult = 1 << 20
+
+// memoryUse returns the part of the budget for a response of the route.
+func (r *route) memoryUse(size int) memoryUse {
+	switch {
+	case r.stream != nil:
+		return forSubscribers
+	case size < largeResult:
+		return forMediumResults
+	}
+	return forResults
+}
 
 const (
 	// keyParam is the query parameter that replaces the keySegment of a path. It is the safe form: clients and proxies
@@ -92,7 +102,7 @@ type call struct {
 
 	collection heldCollection // acquired by openCollection
 	stepSource heldCollection // the queue or the log of a step, during serveOnce
-	readMemory *reservation   // nil unless the call reads a page or may read a large value
+	results    responseMemory
 }
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.

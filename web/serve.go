@@ -213,6 +213,8 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 		return err
 	}
 	c := &call{server: s, http: r, w: w, route: route, pathParams: parts}
+	c.results.call = c
+	defer c.results.release()
 	start := time.Now()
 	status := c.serve(query)
 	s.metrics.record(route, status, time.Since(start))
@@ -262,11 +264,6 @@ func (c *call) serve(query url.Values) (status int) {
 		heartbeats = startHeartbeats(w, c.heartbeat)
 	}
 	defer heartbeats.stop() // after a panic
-	defer func() {
-		if c.readMemory != nil {
-			c.readMemory.release()
-		}
-	}()
 	res, err := c.execute(free)
 	return c.respond(w, res, err, heartbeats.stop())
 }
@@ -298,7 +295,7 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 	switch {
 	case deferred:
 		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value, Replicated: c.dedup.final})
-		free, _ := c.holdResponse(len(body), true)
+		free, _ := c.holdResponse(len(body)) // A response that is already encoded is always sent.
 		defer free()
 		_ = writeSteadily(w, body, c.limits.writeTimeout) // Without this line, the client treats the response as lost.
 	case p != nil && c.route.stream != nil && needsReconnect(c.http, p):
@@ -316,12 +313,9 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 
 // writeValue writes a successful response that has a body, and returns its status.
 func (c *call) writeValue(w http.ResponseWriter, res response) int {
-	status, body := c.pageEncoders.encode(res.value, c.route.paged())
+	status, body := encodeBody(http.StatusOK, res.value)
 	defer recycle(body)
-	free, err := c.holdResponse(len(*body), c.route.writes() || c.readMemory != nil)
-	if c.readMemory != nil {
-		c.readMemory.release()
-	}
+	free, err := c.holdResponse(len(*body))
 	if err != nil {
 		return c.respond(w, response{}, err, false)
 	}
@@ -336,7 +330,7 @@ func (c *call) writeValue(w http.ResponseWriter, res response) int {
 // acquireSlots takes a request slot, or fails immediately if none is free, and reads the request body. The returned
 // function releases the slot and the memory of the body.
 func (c *call) acquireSlots() (free func(), err error) {
-	if c.route.writes() && c.memory.usage(forResults) > c.memory.hardLimit() { // The response to a write cannot be dropped.
+	if c.route.writes() && c.memory.usage(forMediumResults, forResults) > c.memory.hardLimit() { // The response to a write cannot be dropped.
 		return nil, c.memory.errNoMemory()
 	}
 	class := c.route.class(c.params)
@@ -399,7 +393,8 @@ func (c *call) run(ctx context.Context) (response, error) {
 		defer stop()
 	}
 	if c.route.kind != nil {
-		return c.runOnCollection(ctx)
+		c.results.Context = ctx
+		return c.runOnCollection(&c.results)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout()+c.transferTime())
 	defer cancel()

@@ -34,7 +34,6 @@ type server struct {
 	tokens       tokenCache
 	requestSlots chan struct{} // has an element for each request that Drain waits for
 	occupancy    occupancy
-	pageEncoders pageEncoders
 	memory       budget
 	smallBodies  atomic.Int64       // bytes that count toward limits.buffers
 	nodeMemory   *nodememory.Budget // nil without a memory limit
@@ -69,7 +68,6 @@ func newServer(net *mosaik.Network) *server {
 	s.requestSlots = make(chan struct{}, s.limits.of(classOrdinary)+s.limits.of(classFunctionCall)+s.limits.of(classLongPoll))
 	s.occupancy.limits, s.occupancy.net = &s.limits, net
 	s.memory.limit = memoryBudget
-	s.pageEncoders = make(pageEncoders, maxPageEncoders)
 	s.shutdowns.byServer = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.acceptCtx, s.stopAccepting = context.WithCancelCause(s.baseCtx)

@@ -95,6 +95,7 @@ func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func()
 	c.metrics.subscribers.Inc()
 	// A subscription can last for days, and each of its polls would add spans to the request's trace.
 	ctx, cancel := c.requestContext(tracing.WithoutSpan(c.http.Context()))
+	c.results.Context = ctx
 	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, wakeup: make(chan struct{}, 1)}, func() {
 		cancel()
 		c.metrics.subscribers.Dec()

@@ -110,11 +110,9 @@ func countOperations(body jsonvalue.Raw) (n int, err error) {
 
 func applyTransaction(ctx context.Context, c *call) (response, error) {
 	var t transaction
-	free, err := decodeLists(ctx, c, c.body.decodeObject, &t)
-	if err != nil {
+	if err := decodeLists(ctx, c, c.body.decodeObject, &t); err != nil {
 		return response{}, err
 	}
-	defer free()
 	w, err := t.mapWrite()
 	if err != nil {
 		return response{}, err

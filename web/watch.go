@@ -388,7 +388,7 @@ var errBehindFeed = errors.New("the reachable member lacks changes that were alr
 func (w *collectionWatch) startCatchUp(sub *subscription) (ctx context.Context, resume, version collections.Version, err error) {
 	sub.next = sub.feed.next()
 	published := collections.Version(w.published.Load())
-	ctx, stale := readContext(sub.client.ctx, w.collection)
+	ctx, stale := readContext(&sub.client.results, w.collection)
 	if resume, version, err = w.collection.Client.(watchable).Resume(ctx); err == nil && stale && version < published {
 		err = errBehindFeed
 	}

@@ -33,7 +33,7 @@ func (cl *Client) attemptWithSpares(ctx context.Context, v *routing.View, x exch
 			return err
 		}
 		cl.router.Avoid(r)
-		if unknown { // stream decides whether the write may be repeated
+		if unknown { // repeat decides whether the write may be repeated
 			return err
 		}
 		if r == own {

@@ -64,9 +64,6 @@ func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b c
 	if len(claims.Jobs) == 0 {
 		return out, err
 	}
-	if err := b.Reserve(ctx, exchange.MaxPageBytes); err != nil {
-		return out, jobqueue.ClaimedBefore(err)
-	}
 	items, err := w.fetchPage(ctx, claims.Jobs, lease, res)
 	// After a rejection, all claims are surplus, and the worker's next request fails. The completions of this batch are applied.
 	if err != nil && !isStopsKeysRejection(err) { // the claims must stay, because a repetition of the batch delivers them

@@ -50,13 +50,6 @@ func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accep
 	if err != nil {
 		return sent.Done, 0, err
 	}
-	size := 0
-	for i := range sent.Claims {
-		size += len(sent.Claims[i].Value.Data)
-	}
-	if err := b.Reserve(ctx, size); err != nil {
-		return sent.Done, 0, ClaimedBefore(err)
-	}
 	ready = sent.ready
 	for i := range sent.Claims {
 		r := &sent.Claims[i]

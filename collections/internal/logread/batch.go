@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/sizelimit"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 const (
@@ -81,6 +82,9 @@ func (x *Batch) Fill(v *View) (err error) {
 	}
 	if x.Start, err = v.Retained(v.Read, from, v.Now); err == nil && x.Start < min(x.To, v.Next()) {
 		x.Records, err = v.Records(func(key uint64, position, size int) ([]byte, error) {
+			if err := clientopt.Reserve(v.ctx, size, clientopt.Unread); err != nil {
+				return nil, err
+			}
 			if x.buffer == nil {
 				x.buffer = buffers.Get().(*[]byte)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 func serveCursorWait(ctx context.Context, m *member, x *exchange.CursorWait) error {
@@ -132,7 +133,7 @@ func serveLogFetch(ctx context.Context, m *member, x *exchange.LogFetch) (err er
 	if err != nil {
 		return err
 	}
-	return m.readLog(ctx, groups.Weak, func(sm *stateMachine) { selectJobs(x, sm, m.Now()) }, func(v *logread.View) error { return readItems(x, v) })
+	return m.readLog(ctx, groups.Weak, func(sm *stateMachine) { selectJobs(x, sm, m.Now()) }, func(v *logread.View) error { return readItems(ctx, x, v) })
 }
 
 func serveLogFetchByClaim(ctx context.Context, m *member, x *exchange.LogFetchByClaim) error {
@@ -177,7 +178,7 @@ func selectJobs(x *exchange.LogFetch, m *stateMachine, now int64) {
 }
 
 // readItems sets the records. Consecutive offsets share one read.
-func readItems(x *exchange.LogFetch, v *logread.View) error {
+func readItems(ctx context.Context, x *exchange.LogFetch, v *logread.View) error {
 	x.Types = v.Types
 	if len(x.Items) == 0 {
 		return nil
@@ -187,19 +188,29 @@ func readItems(x *exchange.LogFetch, v *logread.View) error {
 	if err != nil {
 		return err
 	}
-	for i, size := 0, 0; i < len(x.Items); {
+	size := 0
+	read := func(key uint64, position, length int) ([]byte, error) {
+		if err := clientopt.Reserve(ctx, size+length, clientopt.Unread); err != nil {
+			return nil, err
+		}
+		return v.Read(key, position, length)
+	}
+	for i := 0; i < len(x.Items); {
 		from := x.Items[i].Offset
 		if from < retained || from >= v.Next() {
 			i++
 			continue
 		}
-		records, err := v.Records(v.Read, from, from+1, 1)
+		records, err := v.Records(read, from, from+1, 1)
 		if err != nil {
 			return err
 		}
 		for r, item := range records.Items() {
 			if item.Offset != x.Items[i].Offset {
 				continue
+			}
+			if err := clientopt.Reserve(ctx, size+len(item.Value), clientopt.Unread); err != nil { // the tail needs no read
+				return err
 			}
 			x.Items[i].Record = r.SingleRecord(item)
 			size, i = size+len(x.Items[i].Record), i+1

@@ -15,9 +15,6 @@ type JobBatch struct {
 	Take  []uint64
 	Lease time.Duration
 	Done  []Completion
-	// Reserve is called after the claims, before about size bytes of values are read or converted. It may wait for memory. If it
-	// fails, the jobs stay claimed for a repetition of the batch.
-	Reserve func(ctx context.Context, size int) error
 }
 
 // Completion is a job to complete, with its optional result.
