@@ -54,7 +54,8 @@ func (m *responseMemory) Reserve(ctx context.Context, size int, stage clientopt.
 		m.held.resize(responseCopies * total)
 	default: // A call that waited with a reservation could deadlock.
 		m.held.release()
-		if m.held = budget.request(route.memoryUse(total), responseCopies*total); !m.held.isGranted() {
+		m.held = budget.request(route.memoryUse(total), responseCopies*total)
+		if !m.held.isGranted() {
 			m.held.release() // A page is growing. Ask for all of it, so that it does not wait at each step.
 			total = max(total, sizelimit.Max)
 			m.held = budget.request(route.memoryUse(total), responseCopies*total)

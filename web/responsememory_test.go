@@ -146,7 +146,8 @@ func (c *cluster) startBurst(r *route, callers, enough, size int) *burst {
 		ctx, disconnect := context.WithCancel(all)
 		total, started := 0, sync.OnceFunc(func() { b.started.Add(1) })
 		w := &burstResponse{discardWriter{header: http.Header{}}, func(n int) error {
-			if total += n; total >= size/2 && ctx.Err() == nil {
+			total += n
+			if total >= size/2 && ctx.Err() == nil {
 				started()
 				<-b.resume
 			}
