@@ -247,8 +247,8 @@ func (w *overwrite) endTurn() {
 func (w *overwrite) recordFailure(ctx context.Context, failed *exchange.Reply) (*exchange.Reply, groups.Index, error) {
 	cmd := w.given
 	cmd.Do = w.merged.Do
-	if key := replica.Text(failed.Key); failed.Problem == replica.CheckFailed { // no row is both missing and present
-		cmd.If = append(slices.Clip(cmd.If), replica.Check{Key: key}, replica.Check{Key: key, Value: new(replica.Text)})
+	if failed.Problem == replica.CheckFailed {
+		cmd.If = slices.Concat(cmd.If, failingChecks(replica.Text(failed.Key)))
 	}
 	return executeTracked(ctx, w.Collection, cmd)
 }
@@ -310,12 +310,12 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int,
 		return 0, nil
 	}
 	check := replica.Check{Key: op.Key}
-	needsAll := op.Act == replica.Replace || (w.prefersOneCondition && w.mayDependOnAll(x)) // the elements of a list have no keys
+	needsAll := op.Act == replica.Replace || (w.prefersOneCondition && w.mayDependOnAll(&w.given, x)) // the elements of a list have no keys
 	if !needsAll {
 		err = expectRow(w.Types, &check, x.Result()) // no check matches a value that the handle cannot hold
 	}
 	switch {
-	case needsAll, err != nil && w.mayDependOnAll(x):
+	case needsAll, err != nil && w.mayDependOnAll(&w.given, x):
 		w.dependOnAll(x)
 		return 0, nil
 	case err != nil:
@@ -326,10 +326,10 @@ func (w *overwrite) addCondition(op *replica.Op, x *exchange.ReadRow) (size int,
 	return len(op.Key) + len(x.Row.Value.Data), nil
 }
 
-// mayDependOnAll reports whether the command may have a condition on the whole collection. A queue takes such a command for a
+// mayDependOnAll reports whether a command may have a condition on the whole collection. A queue takes such a command for a
 // transaction, and checks neither its capacity nor a claim, so the command must only replace one job that counts toward the capacity.
-func (w *overwrite) mayDependOnAll(x *exchange.ReadRow) bool {
-	return w.Kind.Rows != replica.KindQueue || (len(w.given.Do) == 1 && x.Found && x.Row.Job.State != replica.JobFailed)
+func (c *Collection) mayDependOnAll(cmd *replica.Command, x *exchange.ReadRow) bool {
+	return c.Kind.Rows != replica.KindQueue || (len(cmd.Do) == 1 && x.Found && x.Row.Job.State != replica.JobFailed)
 }
 
 // dependOnAll makes the merged command require that the collection has not changed since a read.

@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// Some pops and replacements must decode their element first, on the condition that the collection does not change at all.
+// Some pops and replacements must read their element first, on the condition that the collection does not change at all.
 // Writes without a turn bypass the wait queue, and would starve them. Once such a write has defeated one of them, each member therefore
 // delays its writes until that caller has left the wait queue.
 
@@ -31,10 +32,23 @@ func (m *stateMachine) noteStarved(c *replica.Command, res *replica.Result) {
 	isPop := len(c.Do) == 1 && c.Identity != nil && c.StartsWith(replica.Remove, replica.PopMin, replica.PopMax)
 	isReplace := len(c.Do) == 1 && c.StartsWith(replica.Replace)
 	isOverwrite := c.History == 0 && len(c.Do) > 0 // a transaction has a History
-	yields := isPop || ((isReplace || isOverwrite) && coding.HasOpaque(m.data.Schema().Types...))
+	yields := isPop || m.isLargeSwap(c) || ((isReplace || isOverwrite) && coding.HasOpaque(m.data.Schema().Types...))
 	if last := m.instance.starved.Load(); yields && (last == nil || last.turn != c.Turn) {
 		m.instance.starved.Store(&starvedWaiter{c.Turn, time.Now().Add(maxYield)})
 	}
+}
+
+// isLargeSwap reports whether a command writes one row, and has no room for a check of that row's value.
+func (m *stateMachine) isLargeSwap(c *replica.Command) bool {
+	ops := c.Do
+	if c.StartsWith(replica.SetTrace) {
+		ops = ops[1:]
+	}
+	if len(ops) != 1 {
+		return false
+	}
+	old, _ := m.data.Value(string(ops[0].Key))
+	return engine.IsLargeSwap(&ops[0], old.Data)
 }
 
 // yieldToStarved delays a proposal while a starved caller is in the wait queue. It waits for one caller only, so that steady waiters
