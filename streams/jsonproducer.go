@@ -92,7 +92,8 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 }
 
 // Send sends an item to all consumers, like [Producer.Send]. It also blocks until the item type is known. If the item
-// does not match that type, the error wraps [ErrEncode] and names the field.
+// does not match that type, the error wraps [ErrEncode] and names the field. If it is too large, the error wraps
+// [ErrTooLarge] and gives the size. An item that is too large as JSON waits for the type for only two seconds.
 func (p *JSONProducer) Send(ctx context.Context, item json.RawMessage) error {
 	return p.send(ctx, func(t *jsonType) ([]byte, error) { return t.encode(item) })
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/discovery"
@@ -50,10 +51,32 @@ func (s *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
 	return t, nil
 }
 
+// oversizedTypeWait is how long an item that is too large for the default type waits for another type, in which it may be smaller.
+// It allows for the discovery of the nodes that already use the stream.
+const oversizedTypeWait = 2 * time.Second
+
+// awaitType is itemType for an item that encode encodes. It rejects an item that is too large for the default type instead of waiting for
+// a consumer that may never come.
+func (s *jsonSink) awaitType(ctx context.Context, encode func(*jsonType) ([]byte, error)) (*jsonType, error) {
+	if t := s.cachedType.Load(); t != nil {
+		return t, nil
+	}
+	brief, cancel := context.WithTimeout(ctx, oversizedTypeWait)
+	defer cancel()
+	if t, err := s.itemType(brief); err == nil || brief.Err() == nil || ctx.Err() != nil {
+		return t, err
+	}
+	if item, err := encode(s.defaultType); err == nil && len(item) > MaxItemBytes {
+		return nil, fmt.Errorf("%w: it has %d bytes while the stream has no item type; if it is smaller in a consumer's type, start that consumer first",
+			ErrTooLarge, len(item))
+	}
+	return s.itemType(ctx)
+}
+
 // send encodes an item with encode and sends it with the trace context parent, which may be nil. If the producer is
 // closed, it returns ErrClosed or engine.ErrClosed.
 func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func(*jsonType) ([]byte, error)) error {
-	t, err := s.itemType(ctx)
+	t, err := s.awaitType(ctx, encode)
 	if err != nil {
 		return err
 	}
@@ -67,7 +90,7 @@ func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
 	if len(item) > MaxItemBytes {
-		return ErrTooLarge
+		return fmt.Errorf("%w: it has %d bytes", ErrTooLarge, len(item))
 	}
 	if exactErr != nil && s.typed == nil { // only now, because some consumers cannot convert types
 		return cmp.Or(s.sink.Retype(ctx, t.optional.Schema), fmt.Errorf("%w: %w; set it, or make the field a pointer", ErrEncode, exactErr))

@@ -169,6 +169,9 @@ func (p *Producer[T]) send(ctx context.Context, v T, parent *tracing.Parent) err
 		return context.Cause(ctx)
 	}
 	buf, err := p.tryBegin()
+	if errors.Is(err, engine.ErrOffline) && p.isTooLarge(v) {
+		return ErrTooLarge
+	}
 	if errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrFull) {
 		ctx, done := withLifetime(ctx, p.lifetime)
 		buf, err = p.sink.Begin(ctx, true)
@@ -178,6 +181,12 @@ func (p *Producer[T]) send(ctx context.Context, v T, parent *tracing.Parent) err
 		return publicError(err)
 	}
 	return p.commit(buf, v, parent)
+}
+
+// isTooLarge reports whether the encoding of an item exceeds the limit, so that the item must not wait for a consumer.
+func (p *Producer[T]) isTooLarge(v T) bool {
+	item, err := p.codec.Append(nil, new(v)) // the copy keeps the caller's v off the heap
+	return err == nil && len(item) > MaxItemBytes
 }
 
 // TrySend is like Send, but returns [ErrOffline] or [ErrFull] instead of blocking.

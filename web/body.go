@@ -50,6 +50,10 @@ func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request, us
 	in := http.MaxBytesReader(w, r.Body, s.limits.body)
 	if r.ContentLength > s.limits.body {
 		_, err = io.Copy(io.Discard, in) // A client that is still sending might not receive the response.
+		if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+			return nil, errorf(functions.ResourceExhausted, "the body has %d bytes, and the limit is %d", r.ContentLength, s.limits.body).
+				withStatus(http.StatusRequestEntityTooLarge)
+		}
 		return nil, bodyError(err, &s.limits)
 	}
 	unreserved, release := s.admitSmallBody(r.ContentLength)

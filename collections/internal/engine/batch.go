@@ -67,14 +67,17 @@ func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 	return batches
 }
 
-// fitsCommand reports whether the command for a single operation is within the size limit. digest is its Type.
-func fitsCommand(digest uint64, op replica.Op) bool {
+// checkFitsCommand returns an error if the command for a single operation exceeds the size limit. digest is its Type.
+func checkFitsCommand(digest uint64, op replica.Op) error {
 	if op.Size()+opOverhead <= groups.MaxCallBytes {
-		return true
+		return nil
 	}
 	cmd := replica.NewCommand(digest, op)
 	encoded, err := replica.Codec().Append(nil, &cmd)
-	return err == nil && len(encoded) <= groups.MaxCallBytes
+	if err != nil || len(encoded) > groups.MaxCallBytes { // the codec rejects a text that is far too large
+		return fault.TooLarge("the encoded element has", max(len(encoded), op.Size()))
+	}
+	return nil
 }
 
 // WriteMany implements Handle. All requests have the action act. If a request cannot be encoded, nothing is written.
@@ -105,8 +108,8 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op, countCh
 		return Outcome{}, err
 	}
 	for _, op := range ops {
-		if !fitsCommand(c.Types.Digest(), op) {
-			return Outcome{}, fault.NotApplied(groups.ErrTooLarge)
+		if err := checkFitsCommand(c.Types.Digest(), op); err != nil {
+			return Outcome{}, fault.NotApplied(err)
 		}
 	}
 	return c.applyBatches(ctx, eachBatch(splitBatches(c.Kind, ops, id)), countChanged)

@@ -143,7 +143,10 @@ func (p *exportParser) addElement(n int, e *exportElement) error {
 	default:
 		op.TTL = int64(e.Expires.Sub(p.start))
 	}
-	return p.ops.add(op)
+	if err := p.ops.add(op); err != nil {
+		return fmt.Errorf("line %d: %w", n, err)
+	}
+	return nil
 }
 
 // importedValue converts a value from the handle's OptionalType to its own type.

@@ -8,14 +8,12 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
 
 // opSpool holds the operations of an import until the whole input has been checked. It forms the same batches as splitBatches.
 type opSpool struct {
-	digest   uint64 // see fitsCommand
-	tooLarge bool   // an operation does not fit into a command
+	digest uint64 // see checkFitsCommand
 
 	encoded   spool.Buffer // all batches except the last, each as a command
 	sizes     []int        // of the batches in encoded, in bytes
@@ -24,7 +22,9 @@ type opSpool struct {
 }
 
 func (s *opSpool) add(op replica.Op) error {
-	s.tooLarge = s.tooLarge || !fitsCommand(s.digest, op)
+	if err := checkFitsCommand(s.digest, op); err != nil {
+		return err
+	}
 	size := op.Size() + opOverhead
 	if len(s.last) > 0 && s.lastBytes+size > batchSize {
 		encoded, err := replica.Codec().Append(make([]byte, 0, s.lastBytes), &replica.Command{Do: s.last})
@@ -79,8 +79,6 @@ func (c *Collection) writeSpooled(ctx context.Context, s *opSpool, start int64) 
 	switch {
 	case err != nil:
 		return Outcome{}, err
-	case s.tooLarge:
-		return Outcome{}, fault.NotApplied(groups.ErrTooLarge)
 	case id == nil:
 		return c.applyBatches(ctx, batches, false)
 	}

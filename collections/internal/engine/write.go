@@ -311,7 +311,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		size += ops[i].Size()
 		if size > groups.MaxCallBytes {
-			return out, Reject(c.Backend, groups.ErrTooLarge)
+			return out, Reject(c.Backend, fault.TooLarge("the transaction has at least", size))
 		}
 	}
 	cmd := c.Coder.Command(withCheckedAdds(c.Types, ops)...)
@@ -326,7 +326,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		size += len(key) + len(value)
 		if size > groups.MaxCallBytes {
-			return out, Reject(c.Backend, groups.ErrTooLarge)
+			return out, Reject(c.Backend, fault.TooLarge("the transaction has at least", size))
 		}
 		check := replica.Check{Key: key}
 		if cond.Value != nil {

@@ -144,6 +144,21 @@ var ErrInvalidLeaseToken = fmt.Errorf("%w: the lease token is malformed", ErrLos
 // Rejected is like NotApplied for a call that would fail again, so that the HTTP API does not invite a retry.
 func Rejected(err error) error { return NotApplied(sentinel.Invalid(err)) }
 
+// TooLarge returns a groups.ErrTooLarge whose message gives the size in bytes and the limit. subject precedes the size, as in
+// "the element has".
+func TooLarge(subject string, size int) error { return &sizeError{subject, size} }
+
+type sizeError struct {
+	subject string
+	size    int
+}
+
+func (e *sizeError) Error() string {
+	return fmt.Sprintf("%s %d bytes, and the limit is %d", e.subject, e.size, groups.MaxCallBytes)
+}
+
+func (*sizeError) Unwrap() error { return groups.ErrTooLarge }
+
 // LogFullError returns the error for a result with the problem replica.LogFull.
 func LogFullError(log string, res *replica.Result) error {
 	name, isWorkers, offset, isDeadLetter := res.Blocker()
