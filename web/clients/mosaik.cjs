@@ -1668,6 +1668,10 @@ var Plan = class {
   #cluster;
   #request;
   #initialDeadline;
+  #extension = 0;
+  // that transfers have added to the default timeout
+  #uploadsExtend = true;
+  // see revokeExtension
   /**
    * @param {Cluster} cluster @param {APIRequest} request @param {number} deadline
    * @param {boolean} needsSpace makes the first attempt avoid the servers that were full recently
@@ -1702,11 +1706,25 @@ var Plan = class {
    */
   transferred(attempt, size) {
     const { timeout, extensible = timeout === void 0, downloadTimeout = 0, shutdown } = this.#request;
-    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed();
-    if (attempt.downloaded && !this.final) this.deadline = Math.max(this.deadline, this.started + downloadTimeout);
-    if (!this.#cluster.defaultTimeout || !extensible || this.final) return;
+    if (!(attempt.uploadUntil || attempt.downloaded)) return;
+    shutdown?.progressed();
+    if (this.final || !(attempt.downloaded || this.#uploadsExtend)) return;
+    if (attempt.downloaded) this.deadline = Math.max(this.deadline, this.started + downloadTimeout);
+    if (!this.#cluster.defaultTimeout || !extensible) return;
     const limit = this.#initialDeadline + (size + attempt.downloaded) / minRate;
-    this.deadline = Math.max(this.deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
+    const added = Math.max(Math.min(performance.now() + this.#cluster.timeout, limit) - this.deadline, 0);
+    this.deadline += added;
+    this.#extension += added;
+  }
+  /**
+   * Restore the deadline after a server has responded with a temporary error. A server that waits looks like a slow
+   * upload, so each repetition of a large request would extend the timeout.
+   */
+  revokeExtension() {
+    if (!this.#extension || this.final) return;
+    this.deadline -= this.#extension;
+    this.#extension = 0;
+    this.#uploadsExtend = false;
   }
 };
 
@@ -1939,6 +1957,7 @@ var Retries = class {
     const flight = this.#flight;
     const plan = this.#plan;
     if (plan.final && this.#error) return;
+    if (error.status && flight.attempts.length === 0) plan.revokeExtension();
     if (!error.status && this.#error?.status === 507) error = this.#error;
     this.#error = error;
     plan.final ||= flight.delivery === "once" && (flight.mayBeApplied() || flight.count >= this.#cluster.servers.length);
@@ -2602,6 +2621,8 @@ var Wait = class {
 
 // javascript/transport.mjs
 var maxWait = 25e3;
+var placeWait = 250;
+var briefWait = 2e3;
 var minWithdrawTimeout = 2e3;
 var pollArrivalTime = 100;
 function laneOf({ lane = "call", stream, delivery, path, query }) {
@@ -2774,11 +2795,13 @@ var Transport = class {
     let unanswered = false;
     const isLock = path.startsWith("locks/") || path.startsWith("keyedlocks/");
     let keepsPlace = false;
+    let needsPlace = isLock;
     let place;
     try {
       for (let found = this.cluster.reached.has(poll(0)); ; ) {
         try {
-          const longest = found ? maxWait * this.cluster.pollStretch() : 0;
+          let longest = found ? maxWait * this.cluster.pollStretch() : 0;
+          if (needsPlace && until - performance.now() > briefWait) longest = Math.min(longest, placeWait);
           const { lane, wait } = await turns.nextPoll(longest, unanswered || keepsPlace);
           keepsPlace = isLock && longest > 0 && wait >= longest;
           const pollAge = stopwatch();
@@ -2805,6 +2828,7 @@ var Transport = class {
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError) place = e._body.place ?? place;
+          needsPlace &&= !(keepsPlace && hasCode(e, "aborted"));
           const isBusyOrBehind = hasCode(e, "aborted") || e instanceof MosaikError && e.status === 410;
           if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {

@@ -16,6 +16,8 @@ export class Plan {
   #cluster;
   #request;
   #initialDeadline;
+  #extension = 0; // that transfers have added to the default timeout
+  #uploadsExtend = true; // see revokeExtension
 
   /**
    * @param {Cluster} cluster @param {APIRequest} request @param {number} deadline
@@ -57,10 +59,25 @@ export class Plan {
    */
   transferred(attempt, size) {
     const { timeout, extensible = timeout === undefined, downloadTimeout = 0, shutdown } = this.#request;
-    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed(); // A heartbeat is no progress.
-    if (attempt.downloaded && !this.final) this.deadline = Math.max(this.deadline, this.started + downloadTimeout);
-    if (!this.#cluster.defaultTimeout || !extensible || this.final) return;
+    if (!(attempt.uploadUntil || attempt.downloaded)) return; // A heartbeat is no progress.
+    shutdown?.progressed();
+    if (this.final || !(attempt.downloaded || this.#uploadsExtend)) return;
+    if (attempt.downloaded) this.deadline = Math.max(this.deadline, this.started + downloadTimeout);
+    if (!this.#cluster.defaultTimeout || !extensible) return;
     const limit = this.#initialDeadline + (size + attempt.downloaded) / minRate;
-    this.deadline = Math.max(this.deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
+    const added = Math.max(Math.min(performance.now() + this.#cluster.timeout, limit) - this.deadline, 0);
+    this.deadline += added;
+    this.#extension += added;
+  }
+
+  /**
+   * Restore the deadline after a server has responded with a temporary error. A server that waits looks like a slow
+   * upload, so each repetition of a large request would extend the timeout.
+   */
+  revokeExtension() {
+    if (!this.#extension || this.final) return;
+    this.deadline -= this.#extension;
+    this.#extension = 0;
+    this.#uploadsExtend = false;
   }
 }

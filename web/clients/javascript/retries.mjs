@@ -108,6 +108,7 @@ export class Retries {
     const flight = this.#flight;
     const plan = this.#plan;
     if (plan.final && this.#error) return;
+    if (error.status && flight.attempts.length === 0) plan.revokeExtension();
     // The response names the cause of the outage, unlike a server that is down.
     if (!error.status && this.#error?.status === 507) error = this.#error;
     this.#error = error;

@@ -19,6 +19,10 @@ import { Wait } from "./waits.mjs";
 /** @typedef {Record<string, string>} StepQuery */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
+// A waiter learns its place among the waiters of a lock when a poll ends, and needs it to fail over. So its first poll is
+// short. A brief wait has a single poll, because a place that is not used again blocks the lock for a second.
+const placeWait = 250;
+const briefWait = 2000;
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -213,13 +217,15 @@ export class Transport {
     let unanswered = false; // the latest poll may have been granted
     const isLock = path.startsWith("locks/") || path.startsWith("keyedlocks/");
     let keepsPlace = false; // the latest poll has announced the next one
+    let needsPlace = isLock;
     /** @type {string | undefined} */
     let place; // among the waiters of a lock
     try {
       // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
       for (let found = this.cluster.reached.has(poll(0)); ;) {
         try {
-          const longest = found ? maxWait * this.cluster.pollStretch() : 0;
+          let longest = found ? maxWait * this.cluster.pollStretch() : 0;
+          if (needsPlace && until - performance.now() > briefWait) longest = Math.min(longest, placeWait);
           const { lane, wait } = await turns.nextPoll(longest, unanswered || keepsPlace);
           keepsPlace = isLock && longest > 0 && wait >= longest;
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
@@ -246,6 +252,7 @@ export class Transport {
           signal?.throwIfAborted();
           unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError) place = e._body.place ?? place;
+          needsPlace &&= !(keepsPlace && hasCode(e, "aborted"));
           const isBusyOrBehind = hasCode(e, "aborted") || (e instanceof MosaikError && e.status === 410);
           if (existence && isBusyOrBehind) existence.confirmed = true;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {

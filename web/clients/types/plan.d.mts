@@ -29,4 +29,9 @@ export declare class Plan {
      * @param {Attempt} attempt @param {number} size of the request's body
      */
     transferred(attempt: Attempt, size: number): void;
+    /**
+     * Restore the deadline after a server has responded with a temporary error. A server that waits looks like a slow
+     * upload, so each repetition of a large request would extend the timeout.
+     */
+    revokeExtension(): void;
 }

@@ -17,6 +17,8 @@ class Plan:
 
     final = False  # no further attempt can change the error
     rejected_token = ""  # since the latest attempt has started
+    _extension = 0.0  # seconds that transfers have added to the default timeout
+    _uploads_extend = True  # see revoke_extension
 
     def __init__(self, cluster: Cluster, request: Request, deadline: float, needs_space: bool) -> None:
         """needs_space makes the first attempt avoid the servers that were full recently."""
@@ -51,10 +53,23 @@ class Plan:
     def transferred(self, attempt: Attempt, shutdown: Shutdown | None) -> None:
         """Restart the default timeout after progress, up to the time that the bodies need at the minimum rate."""
         cluster, request = self._cluster, self._request
-        if shutdown and (attempt.upload_until or attempt.downloaded()):  # A heartbeat is no progress.
+        if not (attempt.upload_until or attempt.downloaded()):  # A heartbeat is no progress.
+            return
+        if shutdown:
             shutdown.progressed()
-        if attempt.downloaded() and not self.final:
+        if self.final or not (attempt.downloaded() or self._uploads_extend):
+            return
+        if attempt.downloaded():
             self.deadline = max(self.deadline, self.started + request.download_timeout)
-        if cluster.default_timeout and (request.timeout is None or request.extensible) and not self.final:
+        if cluster.default_timeout and (request.timeout is None or request.extensible):
             limit = self._initial_deadline + (len(request.body) + attempt.downloaded()) / MIN_RATE
-            self.deadline = max(self.deadline, min(time.monotonic() + cluster.timeout, limit))
+            added = max(min(time.monotonic() + cluster.timeout, limit) - self.deadline, 0)
+            self.deadline, self._extension = self.deadline + added, self._extension + added
+
+    def revoke_extension(self) -> None:
+        """Restore the deadline after a server has responded with a temporary error.
+
+        A server that waits looks like a slow upload, so each repetition of a large request would extend the timeout.
+        """
+        if self._extension and not self.final:
+            self.deadline, self._extension, self._uploads_extend = self.deadline - self._extension, 0, False

@@ -89,6 +89,8 @@ class Retries:
         flight, plan = self._flight, self._plan
         if plan.final and self._error:
             return
+        if error.status and not flight.attempts:
+            plan.revoke_extension()
         if not error.status and self._error and self._error.status in (503, 507):
             error = self._error  # The response names the cause of the outage, unlike a server that is down.
         self._error = error

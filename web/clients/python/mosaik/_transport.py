@@ -21,6 +21,9 @@ from ._shutdown import Shutdown
 from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
+# A waiter learns its place among the waiters of a lock when a poll ends, and needs it to fail over. So its first poll
+# is short. A brief wait has a single poll, because a place that is not used again blocks the lock for a second.
+_PLACE_WAIT, _BRIEF_WAIT = 0.25, 2.0  # seconds
 _POLL_ARRIVAL_TIME = 0.1  # seconds by which a poll can reach a server later than a request on another connection
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
@@ -211,11 +214,14 @@ class Transport:
         polled_at = time.monotonic()
         unanswered = False  # the latest poll may have been granted
         keeps_place = False  # the latest poll has announced the next one
+        needs_place = is_lock
         try:
             with self.wait_for(path, query.get("key"), until, stop) as turns:
                 while True:
                     try:
                         longest = MAX_WAIT * self.cluster.poll_stretch() if found else 0
+                        if needs_place and until - time.monotonic() > _BRIEF_WAIT:
+                            longest = min(longest, _PLACE_WAIT)
                         lane, wait = await turns.next_poll(longest, skip_line=unanswered or keeps_place)
                         keeps_place = is_lock and 0 < longest <= wait
                         poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
@@ -234,6 +240,7 @@ class Transport:
                     except Error as e:
                         found, unanswered = found or e.code == "aborted", e.code != "aborted" and key.uncertain
                         place = e._body.get("place", place)
+                        needs_place = needs_place and not (keeps_place and e.code == "aborted")
                         if existence and (e.code == "aborted" or e.status == 410):  # Another reader, or a loss.
                             existence.confirmed = True
                         if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
