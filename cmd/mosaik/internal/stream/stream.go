@@ -216,6 +216,8 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 		case errors.Is(err, streams.ErrEncode):
 			skipped++
 			log.printf("skipped line %d: %s", lineNumber, strings.TrimPrefix(err.Error(), streams.ErrEncode.Error()+": "))
+		case errors.Is(err, streams.ErrTooLarge):
+			return fmt.Errorf("line %d has %d bytes: %w", lineNumber, len(line), err)
 		case err != nil:
 			return ignoreCancel(ctx, err)
 		}
