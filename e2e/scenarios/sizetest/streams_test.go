@@ -1,8 +1,11 @@
 package sizetest
 
 import (
+	"context"
+	"encoding/json"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -50,3 +53,23 @@ func TestLargestItems(t *testing.T) {
 }
 
 var byFirstByte = streams.WithKey(func(s string) string { return s[:1] })
+
+// An oversized item does not wait for a consumer, and other items do.
+func TestOversizedItemWithoutConsumer(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		typed := must(streams.Produce[string](net.Node(0)))(t)
+		wantError(t, typed.Send(ctx, tooLarge), streams.ErrTooLarge, "4194304")
+		untyped := must(streams.ProduceJSON(net.Node(0), "untyped"))(t)
+		wantError(t, untyped.Send(ctx, []byte(`"`+tooLarge+`"`)), streams.ErrTooLarge, "4194304 bytes: it has 41943")
+		wantError(t, untyped.SendText(ctx, tooLarge), streams.ErrTooLarge, "4194304 bytes: it has 41943")
+		wantError(t, untyped.SendText(ctx, largest), context.DeadlineExceeded, "")
+		ctx = t.Context()
+
+		// The limit applies to the consumer's type, in which this item is smaller than in Base64.
+		c := must(streams.Consume[[]byte](net.Node(1), streams.Named("bytes")))(t)
+		check(t, must(streams.ProduceJSON(net.Node(0), "bytes"))(t).Send(ctx, must(json.Marshal([]byte(largest)))(t)))
+		wantText(t, string(must(c.Recv(ctx))(t)), largest)
+	})
+}
