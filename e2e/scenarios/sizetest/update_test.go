@@ -20,7 +20,12 @@ type updater interface {
 }
 
 // increment adds one to the digit with which a value starts.
-func increment(old string, _ bool) (string, bool) { return string(old[0]+1) + old[1:], true }
+func increment(old string, exists bool) (string, bool) {
+	if !exists { // a replica that is behind conflicts, and calls the function again
+		return "", false
+	}
+	return string(old[0]+1) + old[1:], true
+}
 
 // A conditional write of the largest value behaves like that of a small value.
 func TestUpdateOfLargestValue(t *testing.T) {
