@@ -46,6 +46,9 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 		if err != nil {
 			return err
 		}
+		for _, line := range in.table.Summary {
+			fmt.Fprintln(c.Log, line)
+		}
 		in.table.Close()
 		added, existing, err = importLines(ctx, h, in.lines.Drain(), func(lines []byte) int { return bytes.Count(lines, []byte("\n")) })
 		return err

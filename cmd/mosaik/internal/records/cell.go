@@ -20,6 +20,8 @@ const (
 	boolCell    cellType = "boolean"
 )
 
+func (t cellType) isNumeric() bool { return t == integerCell || t == numberCell }
+
 var (
 	// pointNumber and commaNumber match a number with a decimal point or a decimal comma. The groups are the sign, the
 	// integer part, the fraction and the exponent.
@@ -60,17 +62,18 @@ func parseBool(cell string) (value, ok bool) {
 
 // parseCell converts a cell of a field to a type. An empty cell is null unless the type is text. For the types that are not
 // constants of this package, the cell holds JSON or is text.
-func (t *Table) parseCell(field, cell string, typ cellType) (any, error) {
+func (c *converter) parseCell(field, cell string, typ cellType) (any, error) {
+	c.parsedAs[field] = cmp.Or(c.parsedAs[field], typ)
 	switch {
 	case typ == textCell:
 		return cell, nil
 	case strings.TrimSpace(cell) == "":
 		return nil, nil
-	case typ == integerCell || typ == numberCell:
-		if n, ok := parseNumber(cell, t.options.DecimalComma); ok {
-			return n, t.checkNumbers(field, typ)
+	case typ.isNumeric():
+		if n, ok := parseNumber(cell, c.options.DecimalComma); ok {
+			return n, c.checkNumbers(field, typ)
 		}
-		return nil, t.notNumber(cell)
+		return nil, c.notNumber(cell)
 	case typ == boolCell:
 		if b, ok := parseBool(cell); ok || cell == "0" || cell == "1" {
 			return b || cell == "1", nil

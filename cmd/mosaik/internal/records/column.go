@@ -2,51 +2,49 @@ package records
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
-	"net/netip"
 	"regexp"
 	"strings"
 )
 
 var (
 	// code matches what is probably an identifier or a phone number, although it could be read as a number.
-	code = regexp.MustCompile(`^(0\d|\+\d|\d+[eE]\d+$|\d+( \d{3})+$)`)
+	code = regexp.MustCompile(`^(0\d|\+\d|\d+[eE]\d+$)`)
 
 	// amount matches a number with a currency symbol, a percent sign or a unit.
 	amount = regexp.MustCompile(`^-?(\p{Sc} ?-?\d[\d.,]*|\d[\d.,]*[ \x{a0}]?(\p{Sc}|%)|\d[\d.,]*[ \x{a0}]\pL{1,3})$`)
 
-	// grouped matches a number whose points or commas may separate thousands.
-	grouped = regexp.MustCompile(`^[-+\x{2212}]?[1-9]\d{0,2}((\.\d{3})+|(,\d{3})+)$`)
+	// codeOrNumber matches a phone number or an IP address whose groups could also be thousands.
+	codeOrNumber = regexp.MustCompile(`^(\d+( \d{3})+|[12]?\d?\d(\.[12]\d\d){3})$`)
 
-	// version matches a number that may be a version, such as 3.10 or 2024.10. The group is the minor version. A longer
-	// fraction belongs to a measurement, such as a coordinate.
-	version = regexp.MustCompile(`^(?:\d{1,3}|20\d\d)\.(0|[1-9]\d{0,2})$`)
+	// grouped matches a number whose only point or comma may separate either the thousands or the fraction.
+	grouped = regexp.MustCompile(`^[-+\x{2212}]?[1-9]\d{0,2}[.,]\d{3}$`)
 )
 
 // column summarizes the cells of a CSV column that are not empty.
 type column struct {
 	cells, numbers, bools, amounts int
 	quoted                         int // the cells that are in quotes, although they do not contain the delimiter
-	hasCode                        bool
-	hasDecimalPoint                bool // a point in some number cannot separate thousands
+	hasCode, mayHaveCode           bool
+	hasInteger                     bool // some number has neither a point nor a comma
+	showsNotation                  bool // the points and commas of some number have only one meaning
+	isScientific                   bool // some number has an exponent that does not result from rounding a long integer
 	declaredNumber                 bool // see Options.Number
 
 	// Each sample is the first cell of its kind.
 	text          sample // neither a number nor a boolean
 	otherNotation sample // a number only with the other decimal separator
-	groupedComma  sample // such as 1,500 or 101,102,103
+	groupedComma  sample // such as 1,500
 	groupedPoint  sample // such as 1.500
-	address       sample // such as 192.168.100.200
 	rounded       sample // such as 4.00638E+12
-	padded        sample // the longest minor version that ends with zero, such as 1.20
-	shortest      sample // the shortest minor version
+	respelled     sample // a number that JSON writes differently, such as 24.10
 }
 
 // sample is a cell for a message. The zero value means that there is none.
 type sample struct {
-	line   int
-	cell   string
-	digits int // of a minor version
+	line int
+	cell string
 }
 
 // addToColumns adds the cells of a CSV row to their summaries.
@@ -68,8 +66,8 @@ func (t *Table) addCell(c *column, s sample, quoted bool) {
 	if quoted && !strings.ContainsRune(s.cell, t.delimiter) {
 		c.quoted++
 	}
-	if _, ok := parseNumber(s.cell, decimalComma); ok {
-		c.addNumber(s, decimalComma)
+	if n, ok := parseNumber(s.cell, decimalComma); ok {
+		c.addNumber(s, n, decimalComma)
 		t.quotesMarkText = t.quotesMarkText || !quoted
 	} else if _, ok := parseBool(s.cell); ok {
 		c.bools++
@@ -83,30 +81,39 @@ func (t *Table) addCell(c *column, s sample, quoted bool) {
 	}
 }
 
-func (c *column) addNumber(s sample, decimalComma bool) {
+func (c *column) addNumber(s sample, n json.Number, decimalComma bool) {
 	c.numbers++
-	switch hasPoint := strings.Contains(s.cell, "."); {
-	case shortened.MatchString(s.cell):
+	if n.String() != s.cell {
+		c.respelled = cmp.Or(c.respelled, s)
+	}
+	if shortened.MatchString(s.cell) {
 		c.rounded = cmp.Or(c.rounded, s)
-	case decimalComma:
-		if _, err := netip.ParseAddr(s.cell); err == nil {
-			c.address = cmp.Or(c.address, s)
-		}
-	case !grouped.MatchString(s.cell):
-		c.hasDecimalPoint = c.hasDecimalPoint || hasPoint
-	case hasPoint:
+	} else if strings.Contains(s.cell, "E") {
+		c.isScientific = true
+	}
+	switch {
+	case codeOrNumber.MatchString(s.cell):
+		c.mayHaveCode = true
+	case !strings.ContainsAny(s.cell, ".,"):
+		c.hasInteger = true
+	case decimalComma, !grouped.MatchString(s.cell):
+		c.showsNotation = true
+	case strings.Contains(s.cell, "."):
 		c.groupedPoint = cmp.Or(c.groupedPoint, s)
 	default:
 		c.groupedComma = cmp.Or(c.groupedComma, s)
 	}
-	if m := version.FindStringSubmatch(s.cell); m != nil && !decimalComma {
-		s.digits = len(m[1])
-		if s.digits > c.padded.digits && strings.HasSuffix(s.cell, "0") {
-			c.padded = s
-		}
-		if c.shortest.line == 0 || s.digits < c.shortest.digits {
-			c.shortest = s
-		}
+}
+
+// mayGroupWithPoints reports whether a cell such as 1.500 in c may mean 1500.
+func (t *Table) mayGroupWithPoints(c *column) bool {
+	switch {
+	case len(t.fields) == 1:
+		return true
+	case t.delimiter == '\t': // Measurements have a point in every cell, whereas counts tend to include small or round numbers.
+		return c.hasInteger || c.respelled.line > 0
+	default: // A spreadsheet that separates thousands with points separates cells with semicolons or tabs.
+		return t.delimiter != ',' && t.delimiter != '|'
 	}
 }
 
@@ -127,19 +134,13 @@ func (t *Table) checkNumbers(name string, typ cellType) error {
 		}
 		return ambiguity{t.fieldError(record{line: s.line}, name, fmt.Errorf("%.40q %s %s", s.cell, problem, remedy))}
 	}
-	// A spreadsheet that separates thousands with points never separates cells with commas.
-	mayGroupWithPoints := !c.hasDecimalPoint && (t.delimiter != ',' || len(t.fields) == 1)
 	switch {
-	case c.groupedComma.line > 0:
+	case c.groupedComma.line > 0 && !c.showsNotation:
 		return fail(c.groupedComma, "is ambiguous; use --decimal-comma if it has a decimal comma, or read commas as thousands separators with")
-	case c.groupedPoint.line > 0 && mayGroupWithPoints:
+	case c.groupedPoint.line > 0 && !c.showsNotation && t.mayGroupWithPoints(c):
 		return fail(c.groupedPoint, "is ambiguous; use --decimal-comma if the point separates thousands, or read it as a decimal point with")
-	case c.rounded.line > 0 && typ != numberCell:
+	case c.rounded.line > 0 && !c.isScientific && typ != numberCell:
 		return fail(c.rounded, "may be a long number that a spreadsheet has rounded; export it with all digits, or accept it with")
-	case c.address.line > 0 && typ == "":
-		return fail(c.address, "may be an IP address; read it as a number with")
-	case c.padded.digits > c.shortest.digits && typ == "":
-		return fail(c.padded, fmt.Sprintf("and %.40q in line %d may be versions; read them as numbers with", c.shortest.cell, c.shortest.line))
 	}
 	return nil
 }
@@ -151,7 +152,7 @@ func (t *Table) inferType(name string) (cellType, error) {
 	case c == nil || c.cells == 0:
 	case c.declaredNumber:
 		return numberCell, nil
-	case c.hasCode, t.quotesMarkText && c.quoted == c.cells:
+	case c.hasCode, c.mayHaveCode && !c.showsNotation, t.quotesMarkText && c.quoted == c.cells:
 	case c.numbers == c.cells:
 		return numberCell, t.checkNumbers(name, "")
 	case c.bools == c.cells:

@@ -95,6 +95,8 @@ type converter struct {
 	wholeRecord bool
 	// inferred holds the type of each CSV column that the collection's types leave open.
 	inferred map[string]cellType
+	// parsedAs holds the type of each field whose cells have been converted.
+	parsedAs map[string]cellType
 }
 
 // element is a line of an export.
@@ -141,11 +143,12 @@ func (t *Table) Convert(out *spool.Buffer, types Types) error {
 		out.Append(line)
 		return nil
 	})
+	t.Summary = c.summarize()
 	return cmp.Or(c.removeDuplicates(out, &keys), err) // a conflict precedes the record that has failed
 }
 
 func (t *Table) newConverter(types Types) (c *converter, err error) {
-	c = &converter{Table: t, members: make(map[string]string), inferred: make(map[string]cellType)}
+	c = &converter{Table: t, members: make(map[string]string), inferred: make(map[string]cellType), parsedAs: make(map[string]cellType)}
 	for _, name := range t.options.Number {
 		field, err := t.field(name)
 		if err != nil {
@@ -246,7 +249,7 @@ func (c *converter) inferTypes(fields []string) (err error) {
 			}
 		}
 	}
-	return nil
+	return c.checkDistinct()
 }
 
 // element converts a record. It also returns the encoding of the key.

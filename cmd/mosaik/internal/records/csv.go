@@ -1,11 +1,13 @@
 package records
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
@@ -19,12 +21,12 @@ const maxTitleLines = 20
 const commonDelimiters = ",;\t|"
 
 // separatorLine matches the line with which Excel announces the delimiter.
-var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([^"\r\n])"?[,;\t]*\r?\n`)
+var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([^"\n])"?[,;\t]*\n`)
 
 // findHeader sets the line of the header and the delimiter. head is the start of the file. The header is the first line with
-// the column that the options name or, failing that, the first line that is not empty.
+// a column that the options name or, failing that, the first line that is not empty.
 func (t *Table) findHeader(head string) error {
-	t.headerLine = 1
+	t.headerLine, head = 1, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(head)
 	delimiters := commonDelimiters
 	if m := separatorLine.FindStringSubmatch(head); m != nil {
 		t.headerLine, delimiters, head = 2, m[1], head[len(m[0]):]
@@ -35,33 +37,69 @@ func (t *Table) findHeader(head string) error {
 		return fmt.Errorf(`--delimiter: %q is neither one character nor "tab"`, t.options.Delimiter)
 	}
 	for line := range strings.Lines(head) {
-		if strings.Trim(line, delimiters+"\" \t\r\n") != "" {
+		if strings.Trim(line, delimiters+"\" \t\n") != "" {
 			break
 		}
 		t.headerLine, head = t.headerLine+1, head[len(line):]
 	}
-	if wanted := cmp.Or(t.options.Key, t.options.Value); wanted != "" {
-		for i, rest := 0, head; i <= maxTitleLines; i++ {
-			line, next, _ := strings.Cut(rest, "\n")
-			found := delimitersOf(rest, delimiters, func(cells []string) bool { return matchingNames(cells, wanted) != nil })
-			if found != nil && strings.TrimSpace(line) != "" {
-				t.headerLine += i
-				if i > 0 {
-					t.Warnings = append(t.Warnings, "skipped "+humanize.Count(i, "line")+" above the header")
-				}
-				return t.chooseDelimiter(rest, string(found), true)
-			}
-			rest = next
-		}
-		return t.chooseDelimiter(head, delimiters, true) // The error about the missing column lists the others.
+	wanted := t.options.namedField()
+	if wanted == "" {
+		return t.chooseDelimiter(head, delimiters, delimiters != commonDelimiters)
 	}
-	return t.chooseDelimiter(head, delimiters, delimiters != commonDelimiters)
+	var above []string // the text from each skipped line on
+	for rest := head; len(above) <= maxTitleLines; {
+		line, next, _ := strings.Cut(rest, "\n")
+		found := delimitersOf(rest, delimiters, func(cells []string) bool { return matchingNames(cells, wanted) != nil })
+		if found == nil || strings.TrimSpace(line) == "" {
+			above, rest = append(above, rest), next
+			continue
+		}
+		if i := slices.IndexFunc(above, func(text string) bool { return mayBeHeaderOf(text, rest, delimiters, found[0]) }); i >= 0 {
+			return fmt.Errorf("line %d has %q, but may be a row below the header in line %d; name a column of that header, "+
+				"or remove the lines above line %[1]d", t.headerLine+len(above), wanted, t.headerLine+i)
+		}
+		if t.headerLine += len(above); len(above) > 0 {
+			t.Warnings = append(t.Warnings, "skipped "+humanize.Count(len(above), "line")+" above the header")
+		}
+		return t.chooseDelimiter(rest, string(found), true)
+	}
+	return t.chooseDelimiter(head, delimiters, true) // The error about the missing column lists the others.
 }
+
+// firstCells returns the cells of the first row of text, or nil if that row is invalid.
+func firstCells(text string, delimiter rune) []string {
+	r, _ := newRowReader(bufio.NewReader(strings.NewReader(text)), 1, delimiter).read()
+	return r.cells
+}
+
+// width returns the number of cells up to the last that is not empty.
+func width(cells []string) int {
+	for len(cells) > 0 && cells[len(cells)-1] == "" {
+		cells = cells[:len(cells)-1]
+	}
+	return len(cells)
+}
+
+// mayBeHeaderOf reports whether the first row of above has enough cells to be the header of the first row of below, with the
+// delimiter chosen or with any other that splits below.
+func mayBeHeaderOf(above, below, delimiters string, chosen rune) bool {
+	return !strings.HasPrefix(above, "\n") && strings.ContainsFunc(delimiters, func(d rune) bool {
+		cells := firstCells(below, d)
+		applies := d == chosen || width(cells) > 1
+		if applies && isIndex(cells[0]) { // A header may lack a cell for the index.
+			cells = cells[1:]
+		}
+		return applies && width(firstCells(above, d)) >= width(cells)
+	})
+}
+
+// isIndex reports whether a cell may be a row number of pandas or R.
+func isIndex(cell string) bool { return cell != "" && strings.Trim(cell, "0123456789") == "" }
 
 // delimitersOf returns the delimiters with which the first row of text satisfies accept.
 func delimitersOf(text, delimiters string, accept func(cells []string) bool) (found []rune) {
 	for _, d := range delimiters {
-		if cells, err := newReader(strings.NewReader(text), d).Read(); err == nil && accept(cells) {
+		if accept(firstCells(text, d)) {
 			found = append(found, d)
 		}
 	}
@@ -84,7 +122,7 @@ func (t *Table) chooseDelimiter(text, delimiters string, allowSingle bool) error
 	if len(found) > 1 {
 		fitting = slices.DeleteFunc(slices.Clone(found), func(d rune) bool {
 			trial := Table{source: t.source, headerLine: t.headerLine, delimiter: d}
-			return trial.scanCSV(func(record) error { return nil }) != nil
+			return trial.scanCSV(func(record) error { return nil }) != nil || trial.shortRows > 0
 		})
 	}
 	if len(fitting) != 1 {
@@ -96,43 +134,60 @@ func (t *Table) chooseDelimiter(text, delimiters string, allowSingle bool) error
 
 // scanCSV reads the header and the rows. It skips empty rows and repeated headers.
 func (t *Table) scanCSV(each func(record) error) error {
-	rows, err := t.source.newRowReader(t.headerLine, t.delimiter)
-	var header []string
-	for err == nil {
+	rows := newRowReader(t.source.open(), t.headerLine, t.delimiter)
+	first, err := rows.read()
+	if err == nil {
+		err = t.setHeader(first)
+	}
+	header := first.cells
+	for t.shortRows = 0; err == nil; {
 		var r row
 		switch r, err = rows.read(); {
 		case err != nil:
-		case header == nil:
-			header, err = t.setHeader(r.line, r.cells)
 		case strings.TrimSpace(strings.Join(r.cells, "")) == "":
-		case len(t.fields) > 1 && slices.EqualFunc(r.cells, header, func(cell, name string) bool { return headerName(cell) == name }):
+		case len(t.fields) > 1 && slices.EqualFunc(r.cells, first.cells, func(cell, name string) bool { return headerName(cell) == name }):
 		default:
+			if r.line == first.line+1 && lacksIndex(first, r) {
+				header = append([]string{""}, header...)
+			}
 			err = t.scanRow(r, header, each)
 		}
 	}
 	return ignoreEOF(err)
 }
 
-func headerName(cell string) string { return strings.Join(strings.Fields(input.Text(cell)), " ") }
-
-// setHeader returns the name of each column, which is empty if it has none.
-func (t *Table) setHeader(line int, cells []string) ([]string, error) {
-	columns := make(map[string]int)
-	t.fields = nil
-	for i, cell := range cells {
-		cells[i] = headerName(cell)
-		if cells[i] == "" {
-			continue
-		}
-		if other, ok := columns[cells[i]]; ok {
-			return nil, fmt.Errorf("line %d: columns %d and %d are both named %q", line, other+1, i+1, cells[i])
-		}
-		columns[cells[i]], t.fields = i, append(t.fields, cells[i])
-	}
-	return cells, nil
+// lacksIndex reports whether a header has no cell for the row numbers. R's write.table writes such a header, and quotes the
+// names and the row numbers.
+func lacksIndex(header, r row) bool {
+	hasExtraCell := len(r.cells) == len(header.cells)+1 && r.cells[len(header.cells)] != ""
+	return hasExtraCell && r.quoted[0] && isIndex(r.cells[0]) && !slices.Contains(header.quoted, false)
 }
 
-// scanRow passes a row to each.
+func headerName(cell string) string { return strings.Join(strings.Fields(input.Text(cell)), " ") }
+
+// setHeader replaces each cell with the name of its column, which is empty if it has none.
+func (t *Table) setHeader(r row) error {
+	columns := make(map[string]int)
+	t.fields = nil
+	for i, cell := range r.cells {
+		name := headerName(cell)
+		if r.cells[i] = name; name == "" {
+			continue
+		}
+		isNumberOrDate := strings.ContainsFunc(name, unicode.IsDigit) && !strings.ContainsFunc(name, unicode.IsLetter)
+		if isNumberOrDate && t.options.namedField() == "" {
+			return fmt.Errorf("line %d has %.40q, so it may be data; add a header or, if the line is one, "+
+				"name a column with --number or --text", r.line, name)
+		}
+		if other, ok := columns[name]; ok {
+			return fmt.Errorf("line %d: columns %d and %d are both named %q", r.line, other+1, i+1, name)
+		}
+		columns[name], t.fields = i, append(t.fields, name)
+	}
+	return nil
+}
+
+// scanRow passes a row to each. The cells that it lacks at its end are empty.
 func (t *Table) scanRow(row row, header []string, each func(record) error) error {
 	r := record{line: row.line, values: make(map[string]any, len(t.fields)), quoted: make(map[string]bool)}
 	for i, cell := range row.cells {
@@ -143,7 +198,7 @@ func (t *Table) scanRow(row row, header []string, each func(record) error) error
 				r.quoted[header[i]] = true
 			}
 		case cell == "":
-		case i == 0 && strings.Trim(cell, "0123456789") == "": // the index of pandas or R
+		case i == 0 && isIndex(cell):
 			t.hasIndex = true
 		default:
 			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, "+
@@ -151,9 +206,29 @@ func (t *Table) scanRow(row row, header []string, each func(record) error) error
 		}
 	}
 	if len(r.values) < len(t.fields) {
-		return t.fieldError(r, t.fields[len(r.values)], fmt.Errorf("the row ends after %d of %d columns", len(r.values), len(t.fields)))
+		if doubt := row.doubtIfShort(); doubt != "" {
+			return t.fieldError(r, t.fields[len(r.values)], fmt.Errorf("the row ends after %d of %d columns, and %s; "+
+				"complete or remove it", len(r.values), len(t.fields), doubt))
+		}
+		for _, name := range t.fields[len(r.values):] {
+			r.values[name] = ""
+		}
+		t.shortRows, t.firstShortLine = t.shortRows+1, cmp.Or(t.firstShortLine, r.line)
 	}
 	return each(r)
+}
+
+// doubtIfShort returns why a row with too few cells may have another cause than empty cells, or an empty string.
+func (r row) doubtIfShort() string {
+	switch single := len(r.cells) == 1; {
+	case !r.hasEnd:
+		return "the input may be truncated"
+	case single && strings.ContainsAny(r.cells[0], commonDelimiters):
+		return "may have another delimiter"
+	case single && r.isLast && strings.Contains(r.cells[0], " "):
+		return "may be a note below the table"
+	}
+	return ""
 }
 
 // warnAboutTotal adds a warning if the last row looks like the totals of a spreadsheet.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
@@ -39,10 +40,17 @@ type Options struct {
 	DecimalComma bool
 }
 
+// namedField returns one of the fields that o names, or an empty string. It identifies the header of a CSV file.
+func (o Options) namedField() string {
+	return cmp.Or(slices.Concat([]string{o.Key, o.Value}, o.Ignore, o.Text, o.Number)...)
+}
+
 // Table describes the records of a file. It holds a copy of the file in a spool, and decodes one record at a time.
 type Table struct {
 	// Warnings describes decisions that the user may not expect. Parse and Convert append to it.
 	Warnings []string
+	// Summary has a line for each CSV column that the latest Convert has used, with its type and an example of a changed number.
+	Summary []string
 
 	options   Options
 	csv       bool
@@ -56,6 +64,8 @@ type Table struct {
 	delimiter  rune
 	hasIndex   bool // the first column has no name, and holds integers
 	columns    map[string]*column
+	// shortRows is the number of rows that lack their last cells.
+	shortRows, firstShortLine int
 	// quotesMarkText is set if some number has no quotes. The program that has written such a file quotes only text.
 	quotesMarkText bool
 }
@@ -151,6 +161,14 @@ func (t *Table) load(in io.Reader) error {
 	})
 	if t.hasIndex {
 		t.Warnings = append(t.Warnings, "skipped the first column, which has integers but no name")
+	}
+	if t.shortRows > 0 {
+		t.Warnings = append(t.Warnings, fmt.Sprintf("added empty cells to the end of %s, starting in line %d",
+			humanize.Count(t.shortRows, "row"), t.firstShortLine))
+	}
+	if hasOnlyShortRows := t.count > 0 && t.shortRows == t.count; err == nil && hasOnlyShortRows && t.options.namedField() == "" {
+		return fmt.Errorf("line %d has more cells than any row, so it may be a title; remove the lines above the header, "+
+			"or name a column with --number or --text", t.headerLine)
 	}
 	t.warnAboutTotal(last)
 	return err

@@ -137,7 +137,18 @@ func TestErrors(t *testing.T) {
 		{"id,v\n1.23457E+17,1", jsonMap, `line 2, column "id": 1.23457E+17 looks like`},
 		{"id,v\na,1,5", jsonMap, `line 2, column 3: "5" is in a column without a name`},
 		{"id\nMeier, Ann", jsonMap, `--delimiter`},
-		{"sep=;\nid;v\na", jsonMap, `line 3, column "v": the row ends`},
+		{"sep=;\nid;v\na", jsonMap, `line 3, column "v": the row ends after 1 of 2 columns, and the input may be truncated`},
+		{"id,v\na;1\nb,2\n", jsonMap, `line 2, column "v": the row ends after 1 of 2 columns, and may have another delimiter`},
+		{"id|v\na|1\n(1 row)\n\n", jsonMap, `line 3, column "v": the row ends after 1 of 2 columns, and may be a note`},
+		{"id,v\na,x\ry\n", jsonMap, `line 2: some lines end with a carriage return (CR) alone`},
+		{"id,v\ra,x\ny\r", jsonMap, `line 2: some lines end with a carriage return (CR) alone`},
+		{"id,v\ra,1\r,x\r", jsonMap, `line 3, column "id": it is missing`},
+		{"id,v\ra,1\rb,caf\xe9", jsonMap, `line 3 has a NUL byte or is not UTF-8`},
+		{"code,language\nde,German\nid,Indonesian\nit,Italian\n", jsonMap, `line 3 has "id", but may be a row below the header in line 1`},
+		{"code;tags\na;en,id,fr\n", jsonMap, `line 2 has "id", but may be a row below the header in line 1`},
+		{"\"code\"\t\"name\"\n\"1\"\t\"id\"\t\"Indonesian\"\n", jsonMap, `may be a row below the header`},
+		{"id,icd9\na,250.00\nb,401.9\nc,250.0\n", jsonMap, `line 4, column "icd9": "250.0" and "250.00" in line 2 would become equal`},
+		{"id,n,v\na,1.0,2.50\nb,2.5,2.5\n", jsonMap, `line 3, column "v": "2.5" and "2.50" in line 2 would become equal`},
 		{"id;v\na;1\nb;1,500", jsonMap, `line 3, column "v": "1,500" is ambiguous`},
 		{"id;v\na;1\nb;1,5", jsonMap, `line 3, column "v": "1,5" has a comma; use --decimal-comma`},
 		{"id;unit price\n1;2\n2;1.500", productMap, `line 3, column "unit price": "1.500" is ambiguous`},
@@ -174,6 +185,7 @@ func TestWarnings(t *testing.T) {
 		"id,v\na,$1.50\nb,$2":      `"v" is imported as text`,
 		"id,v\na,1\nb,2\nTotal:,3": `line 4 starts with "Total:"`,
 		",id\n3,a":                 "skipped the first column",
+		"id,v\na,1\nb\nc\n":        "added empty cells to the end of 2 rows, starting in line 3",
 		"\n":                       "empty",
 	} {
 		table, err := Parse(strings.NewReader(text), byID)
@@ -246,11 +258,9 @@ func TestCarriageReturns(t *testing.T) {
 			t.Errorf("%q: got %s, %v, want the value %s", text, got, err, want)
 		}
 	}
-	for _, text := range []string{
-		"id,v\ra,x\r", "\nid,v\ra,x\n", "sep=,\nid,v\ra,x", "id,v,\ra,x,\r", "id,v\r,x\r", "id,\"v\"\ra,\"x\"\r", "id,v\na,x\ry\n",
-	} {
-		if got, err := convert(text, byID, stringMap); err == nil || !strings.Contains(err.Error(), "LF or CRLF") {
-			t.Errorf("%q: got %s, %v, want an error about the line endings", text, got, err)
+	for _, text := range []string{"id,v\ra,x\r", "\nid,v\ra,x\n", "sep=,\rid,v\ra,x", "id,v,\ra,x,\r", "Title\r\rid,\"v\"\ra,\"x\"\r\ufeff\"id\",v\r"} {
+		if got, err := convert(text, byID, stringMap); err != nil || got != `{"key":"a","value":"x"}` {
+			t.Errorf("%q: got %s, %v", text, got, err)
 		}
 	}
 }
@@ -274,8 +284,12 @@ func TestAmbiguousFiles(t *testing.T) {
 		{"k\tv\nA\t1.500\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1.5}`},
 		{"k,v\nA,1.20\nB,1.2\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"1.20"}`},
 		{"k,v\nA,128.10\nB,128.1\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"128.10"}`},
-		{"k,v\nA,3.9\nB,3.10\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":3.9}`},
-		{"k,v\nA,\"101,102,103\"\nB,205\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"101,102,103"}`},
+		{"k,v\nA,3.1\nB,3.10\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":3.1}`},
+		{"k,v\nA,\"101,102\"\nB,205\n", `--text "v"`, Options{Text: column}, `{"k":"A","v":"101,102"}`},
+		{"k\tv\nA\t1.234\nB\t812\n", "--decimal-comma", Options{DecimalComma: true}, `{"k":"A","v":1234}`},
+		{"k;v;release\nA;1.234;2.1\n", `--number "v"`, Options{Number: column}, `{"k":"A","release":2.1,"v":1.234}`},
+		{"k,2026\nA,1\n", "add a header", Options{Number: []string{"2026"}}, `{"2026":1,"k":"A"}`},
+		{"k,v,note\nA,1\n", "may be a title", Options{Number: column}, `{"k":"A","note":"","v":1}`},
 		{"k,v\nA,\"1,500\"\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":1500}`},
 		{"k,v\nA,4.00638E+12\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":4006380000000}`},
 		{"k, l;v\nMeier, Ann;Bonn\nLee;Ulm, Donau\n", "--delimiter", Options{Delimiter: ";"}, `{"k, l":"Meier, Ann","v":"Bonn"}`},
@@ -294,7 +308,7 @@ func TestAmbiguousFiles(t *testing.T) {
 	if got, err := firstValue("k;v\nA;101,102,103\n", Options{DecimalComma: true}); !strings.Contains(fmt.Sprint(err), "several commas") {
 		t.Errorf("a list with --decimal-comma: got %s, %v", got, err)
 	}
-	if got, err := firstValue("k;v\nA;192.168.100.200\n", Options{DecimalComma: true}); !strings.Contains(fmt.Sprint(err), "IP address") {
+	if got, err := firstValue("k;v\nA;192.168.100.200\n", Options{DecimalComma: true}); got != `{"k":"A","v":"192.168.100.200"}` {
 		t.Errorf("an address with --decimal-comma: got %s, %v", got, err)
 	}
 	if got, err := firstValue("[id]\r\nA\r\n", Options{Value: "[id]"}); err != nil || got != `"A"` {
@@ -356,7 +370,7 @@ func TestRecordLimits(t *testing.T) {
 		"{\"id\":1}\n{\"id\":\"" + large + "\"}":                     "line 2: the record is larger than 8 MiB",
 		"[\n{\"id\":\"" + large + "\"}]":                             "line 2: the record is larger than 8 MiB",
 		"id" + strings.Repeat(",c", maxColumns):                      "line 1 has more than 16384 columns",
-		"id,v\na" + strings.Repeat(",", 8_000_000):                   "line 2: a line has more than 1048576 delimiters",
+		"id,v\na" + strings.Repeat(",", 8_000_000):                   "line 2 has more than 16384 columns",
 		"id,v\na," + half + "\nb," + half + "\nc,x":                  "<nil>",
 		strings.Repeat("{\"id\":\""+half+"\"}\n", 3):                 "<nil>",
 	} {

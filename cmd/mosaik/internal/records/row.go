@@ -1,9 +1,8 @@
 package records
 
 import (
-	"encoding/csv"
+	"bufio"
 	"fmt"
-	"io"
 	"strings"
 	"unicode"
 )
@@ -11,114 +10,115 @@ import (
 // maxColumns is the number of columns of an Excel sheet.
 const maxColumns = 16384
 
+// endOfText follows the last character. A source has no NUL.
+const endOfText = 0
+
 // row holds the cells of a CSV row. Those without quotes are trimmed.
 type row struct {
 	line   int
 	cells  []string
 	quoted []bool
+	isLast bool
+	hasEnd bool // a line end follows the row
 }
 
-// rowReader adds what encoding/csv lacks: a limit, which cells are quoted, and the CRLF inside them.
+// rowReader splits CSV into rows. encoding/csv cannot do that here: it has no size limit, does not accept CR as a line end,
+// changes CRLF in quotes, and does not report which cells are quoted.
 type rowReader struct {
-	csv     *csv.Reader
-	limiter recordLimiter
-	at      *cursor
-	// csv starts after these lines and bytes of the file.
-	skippedLines int
-	skippedBytes int64
-}
-
-func newReader(in io.Reader, delimiter rune) *csv.Reader {
-	r := csv.NewReader(in)
-	r.Comma, r.FieldsPerRecord = delimiter, -1
-	r.TrimLeadingSpace = !unicode.IsSpace(delimiter) // It would remove empty cells otherwise.
-	// A cell such as 12" pizza is valid. rowReader.quotedCell rejects the damaged cells that this option also accepts.
-	r.LazyQuotes = true
-	return r
+	in        *bufio.Reader
+	delimiter rune
+	next      rune  // the first character that has not been consumed
+	err       error // set once next is endOfText
+	line      int   // of next
+	size      int   // the bytes of the current row
+	// These fields record which line ends have separated two rows.
+	sawLF, sawLoneCR bool
 }
 
 // newRowReader returns a reader that starts at a line.
-func (s *source) newRowReader(line int, delimiter rune) (*rowReader, error) {
-	r := &rowReader{limiter: recordLimiter{in: s.open(), delimiter: []byte(string(delimiter))}, at: s.newCursor(), skippedLines: line - 1}
-	if _, err := r.skipUnquoted(func() bool { return r.at.line < line }); err != nil {
-		return nil, err
-	}
-	r.csv, r.skippedBytes = newReader(&r.limiter, delimiter), r.at.offset
-	_, err := io.CopyN(io.Discard, r.limiter.in, r.skippedBytes)
-	return r, err
+func newRowReader(in *bufio.Reader, line int, delimiter rune) *rowReader {
+	r := &rowReader{in: in, delimiter: delimiter, line: 1}
+	r.advance()
+	r.take(func(rune) bool { return r.line < line })
+	return r
 }
+
+func (r *rowReader) advance() {
+	c, size, err := r.in.ReadRune()
+	if r.next == '\n' || r.next == '\r' && c != '\n' {
+		r.line++
+	}
+	r.next, r.err, r.size = c, err, r.size+size
+	if r.size > maxRecordBytes {
+		r.next, r.err = endOfText, errTooLarge
+	}
+}
+
+// take consumes and returns the characters for which accept returns true.
+func (r *rowReader) take(accept func(rune) bool) string {
+	var text strings.Builder
+	for ; r.next != endOfText && accept(r.next); r.advance() {
+		text.WriteRune(r.next)
+	}
+	return text.String()
+}
+
+// isBetweenRows reports whether c is part of a line end, or the byte-order mark of a concatenated file.
+func isBetweenRows(c rune) bool { return c == '\r' || c == '\n' || c == '\ufeff' }
 
 // read returns the next row, or io.EOF.
 func (r *rowReader) read() (row, error) {
-	if _, err := r.at.skipWhile(func(b byte) bool { return b == '\r' || b == '\n' }); err != nil {
-		return row{}, err
+	if r.take(isBetweenRows); r.next == endOfText {
+		return row{}, r.err
 	}
-	r.limiter.start = r.at.offset - r.skippedBytes
-	start := r.at.line
-	cells, err := r.csv.Read()
-	switch {
-	case err != nil:
-		return row{}, fmt.Errorf("line %d: %w", start, err)
-	case len(cells) > maxColumns:
-		return row{}, fmt.Errorf("line %d has more than %d columns; lines must end with LF or CRLF", start, maxColumns)
-	}
-	quoted := make([]bool, len(cells))
-	for i := range cells {
-		line, column := r.csv.FieldPos(i)
-		line += r.skippedLines
-		first, err := r.skipUnquoted(func() bool { return r.at.line < line || r.at.line == line && r.at.byteColumn < column })
-		quoted[i] = first == '"'
-		if quoted[i] {
-			cells[i], err = r.quotedCell(cells[i])
-		} else {
-			cells[i] = strings.TrimSpace(cells[i])
+	r.size = 0
+	result := row{line: r.line}
+	for ; ; r.advance() {
+		cell, quoted, ok := r.cell()
+		switch {
+		case ignoreEOF(r.err) != nil:
+			return row{}, fmt.Errorf("line %d: %w", result.line, r.err)
+		case !ok:
+			return row{}, fmt.Errorf(`line %d: a quoted cell does not end properly in line %d; close its quote, and write each " in it as ""`, result.line, r.line)
+		case len(result.cells) == maxColumns:
+			return row{}, fmt.Errorf("line %d has more than %d columns", result.line, maxColumns)
 		}
-		if err != nil {
-			return row{}, err
+		result.cells, result.quoted = append(result.cells, cell), append(result.quoted, quoted)
+		if r.next != r.delimiter {
+			break
 		}
 	}
-	_, err = r.skipUnquoted(func() bool { return r.at.offset < r.skippedBytes+r.csv.InputOffset() })
-	return row{start, cells, quoted}, err
+	end := r.take(isBetweenRows)
+	result.hasEnd, result.isLast = end != "", r.next == endOfText
+	if hasLF := strings.Contains(end, "\n"); !result.isLast {
+		r.sawLF, r.sawLoneCR = r.sawLF || hasLF, r.sawLoneCR || !hasLF
+	}
+	if r.sawLF && r.sawLoneCR { // One of them may be part of a cell, which would be split into two short rows.
+		return row{}, fmt.Errorf("line %d: some lines end with a carriage return (CR) alone, and others with LF; "+
+			"use one kind of line end, and quote the cells that contain line breaks", result.line)
+	}
+	return result, nil
 }
 
-// skipUnquoted advances while more returns true, and returns the next byte, which is zero at the end of the text. It rejects
-// a CR within a line, because encoding/csv would read a file with such line ends as one row.
-func (r *rowReader) skipUnquoted(more func() bool) (byte, error) {
-	afterCR, loneCR := false, false
-	next, err := r.at.skipWhile(func(b byte) bool {
-		loneCR, afterCR = afterCR && b != '\r' && b != '\n', b == '\r'
-		return !loneCR && more()
+// cell consumes a cell without its delimiter. ok is false if its quotes are damaged. A quote is an ordinary character unless it
+// starts the cell, as in 12" pizza.
+func (r *rowReader) cell() (text string, quoted, ok bool) {
+	inCell := func(c rune) bool { return c != r.delimiter && c != '\r' && c != '\n' }
+	r.take(func(c rune) bool { return unicode.IsSpace(c) && inCell(c) })
+	open := false
+	inQuotes := r.take(func(c rune) bool {
+		open = open != (c == '"')
+		return open || c == '"'
 	})
-	if loneCR {
-		return 0, loneCRError(r.at.line)
-	}
-	return next, ignoreEOF(err)
-}
-
-func loneCRError(line int) error {
-	return fmt.Errorf("line %d has a carriage return (CR) outside quotes; save the file with LF or CRLF line endings", line)
-}
-
-// quotedCell returns the exact text of the quoted cell at the cursor. It fails unless encoding/csv, which has returned
-// parsed, has ended the cell at its closing quote.
-func (r *rowReader) quotedCell(parsed string) (string, error) {
-	var raw strings.Builder
-	start, open := r.at.line, false
-	next, err := r.at.skipWhile(func(b byte) bool {
-		if b != '"' && !open {
-			return false
-		}
-		open = open != (b == '"')
-		return raw.WriteByte(b) == nil
-	})
-	text := strings.ReplaceAll(strings.TrimSuffix(raw.String()[1:], `"`), `""`, `"`)
+	rest := strings.TrimRightFunc(r.take(inCell), unicode.IsSpace)
 	switch {
-	case ignoreEOF(err) != nil:
-		return "", err
-	case !open && strings.ReplaceAll(text, "\r\n", "\n") == parsed:
-		return text, nil
-	case next == '\r':
-		return "", loneCRError(r.at.line)
+	case inQuotes == "":
+		return rest, false, true
+	case open:
+		return "", false, false
+	case rest == "":
+		return strings.ReplaceAll(inQuotes[1:len(inQuotes)-1], `""`, `"`), true, true
+	default: // Many programs write TSV without quoting, so a cell can be "Heroes" (live).
+		return inQuotes + rest, false, r.delimiter == '\t' && !strings.ContainsAny(inQuotes, "\t\r\n")
 	}
-	return "", fmt.Errorf(`line %d: a quoted cell does not end properly in line %d; close its quote, and write each " in it as ""`, start, r.at.line)
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
 
@@ -23,10 +24,6 @@ const bufferSize = 64 << 10
 
 // maxRecordBytes limits the text of a row or an object, which is held in memory. It allows for an element in Base64.
 const maxRecordBytes = 2 * groups.MaxCallBytes
-
-// maxDelimiters limits a line of CSV, because encoding/csv needs about 60 bytes for each cell before the columns can be
-// counted. It exceeds maxColumns, because it includes the delimiters in quotes.
-const maxDelimiters = 1 << 20
 
 var errTooLarge = fmt.Errorf("the record is larger than %d MiB; check for a quote that is not closed", maxRecordBytes>>20)
 
@@ -42,17 +39,19 @@ func (s *source) load(in io.Reader, name string) error {
 		if err != nil {
 			return fmt.Errorf("--encoding: %q is unknown; use a name such as windows-1252, macintosh, shift_jis or utf-16le", name)
 		}
-		unmarked = transform.Chain(e.NewDecoder(), runes.Map(replacementToNUL))
+		if e != unicode.UTF8 { // input.Decoder checks UTF-8, in which the replacement character is valid.
+			unmarked = transform.Chain(e.NewDecoder(), runes.Map(replacementToNUL))
+		}
 	}
 	r := bufio.NewReaderSize(transform.NewReader(in, input.Decoder(unmarked)), bufferSize)
 	for line, previous := 1, byte('\n'); ; {
 		part, err := r.Peek(bufferSize)
-		if end := bytes.LastIndexByte(part, '\n'); err == nil && end >= 0 {
-			part = part[:end+1] // A byte-order mark must not be split between two parts.
+		if err == nil { // Neither a byte-order mark nor CRLF may be split between two parts.
+			part = part[:cmp.Or(bytes.LastIndexByte(part, '\n')+1, bytes.LastIndexByte(part, '\r')+1, len(part))]
 		}
 		_, _ = r.Discard(len(part)) // The bytes are buffered.
 		text, _, hasNUL := bytes.Cut(part, []byte{0})
-		line += bytes.Count(text, []byte("\n"))
+		line += bytes.Count(text, []byte("\n")) + bytes.Count(text, []byte("\r")) - bytes.Count(text, []byte("\r\n"))
 		if hasNUL || err == encoding.ErrInvalidUTF8 {
 			return fmt.Errorf(`line %d has a NUL byte or is not %s; save the file as UTF-8 ("CSV UTF-8" in Excel), `+
 				"or name its encoding with --encoding, such as windows-1252 or utf-16le", line, cmp.Or(name, "UTF-8"))
@@ -80,14 +79,11 @@ func replacementToNUL(r rune) rune {
 
 func (s *source) open() *bufio.Reader { return bufio.NewReaderSize(s.spool.Reader(), bufferSize) }
 
-// recordLimiter keeps a decoder from buffering more than one record of the maximum size.
+// recordLimiter keeps a JSON decoder from buffering more than one record of the maximum size.
 type recordLimiter struct {
 	in    io.Reader
 	read  int64 // the number of bytes that Read has returned
 	start int64 // the offset of the current record, which the caller advances
-
-	delimiter  []byte // nil for JSON
-	delimiters int    // their number since the last line break
 }
 
 // Read implements io.Reader.
@@ -98,14 +94,6 @@ func (l *recordLimiter) Read(p []byte) (int, error) {
 	}
 	n, err := l.in.Read(p[:min(int64(len(p)), left)])
 	l.read += int64(n)
-	if l.delimiter == nil || bytes.IndexByte(p[:n], '\n') >= 0 {
-		l.delimiters = 0
-		return n, err
-	}
-	l.delimiters += bytes.Count(p[:n], l.delimiter)
-	if l.delimiters > maxDelimiters {
-		return 0, fmt.Errorf("a line has more than %d delimiters; lines must end with LF or CRLF", maxDelimiters)
-	}
 	return n, err
 }
 
@@ -116,15 +104,15 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// cursor follows a decoder through the text, to find the positions and the characters that the decoder does not report.
+// cursor follows a JSON decoder through the text, to find the positions and the characters that the decoder does not report.
 type cursor struct {
 	in     *bufio.Reader
 	offset int64
-	// line, column and byteColumn count from 1. column counts runes.
-	line, column, byteColumn int
+	// line and column count from 1. column counts runes.
+	line, column int
 }
 
-func (s *source) newCursor() *cursor { return &cursor{in: s.open(), line: 1, column: 1, byteColumn: 1} }
+func (s *source) newCursor() *cursor { return &cursor{in: s.open(), line: 1, column: 1} }
 
 // skipWhile advances while skip returns true, and returns the byte at which it has stopped. The error is io.EOF at the end.
 func (c *cursor) skipWhile(skip func(next byte) bool) (byte, error) {
@@ -155,15 +143,14 @@ func (c *cursor) skipTo(offset int64) error {
 
 // pass moves the position beyond text.
 func (c *cursor) pass(text ...byte) {
-	line, column, byteColumn := c.line, c.column, c.byteColumn
+	line, column := c.line, c.column
 	for _, b := range text {
 		switch {
 		case b == '\n':
-			line, column, byteColumn = line+1, 1, 0
+			line, column = line+1, 1
 		case utf8.RuneStart(b):
 			column++
 		}
-		byteColumn++
 	}
-	c.offset, c.line, c.column, c.byteColumn = c.offset+int64(len(text)), line, column, byteColumn
+	c.offset, c.line, c.column = c.offset+int64(len(text)), line, column
 }
