@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -144,6 +146,45 @@ func TestAppendLinesInLargeBatches(t *testing.T) {
 			t.Errorf("the last append starts at line %d (%v), want one append", last, err)
 		}
 	})
+}
+
+// A reader that follows a small log gets all lines of an input that is larger than the log.
+func TestAppendLinesToSmallLog(t *testing.T) {
+	t.Parallel()
+	const keepBytes = 16 << 10
+	for _, itemBytes := range []int{1, 80, keepBytes / 4} {
+		synctest.Test(t, func(t *testing.T) {
+			sim := testnet.Simulated(t, 2)
+			sim.DiscoverAll(t.Context())
+			log, err := collections.NewLog[string](sim.Node(0), "l", collections.KeepBytes(keepBytes))
+			if err == nil {
+				_, err = log.Append(t.Context())
+			}
+			client, clientErr := collections.NewLogClient[text](sim.Node(1), "l")
+			if err != nil || clientErr != nil {
+				t.Fatal(err, clientErr)
+			}
+			lines := 3 * keepBytes / (itemBytes + 1)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			wg.Go(func() {
+				for item, err := range client.Tail(ctx, collections.AtOffset(1)) {
+					if err != nil {
+						t.Errorf("items of %d bytes: the reader gets %v", itemBytes, err)
+					}
+					if err != nil || item.Offset == uint64(lines) {
+						return
+					}
+				}
+			})
+			in := strings.NewReader(strings.Repeat(strings.Repeat("x", itemBytes)+"\n", lines))
+			if r, err := (testLog[string]{t, log, client}).appendLines(AppendOptions{Text: true}, in); err != nil || r.Appended != lines {
+				t.Errorf("items of %d bytes: got %+v, %v", itemBytes, r, err)
+			}
+		})
+	}
 }
 
 // chunks returns a reader that delivers n lines at a time.
