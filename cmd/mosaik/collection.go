@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
@@ -116,14 +118,11 @@ with a dash.`, k.Name),
 		}
 		c.JSONValues = jsonValues
 		added, existing, err := k.Import(clientopt.WithEviction(cmd.Context(), evict), c, fields)
-		if err == nil || added > 0 {
-			text := humanize.Count(added, "element") + " added"
-			if existing > 0 {
-				text += fmt.Sprintf(", %s %s", humanize.Number(existing), k.ImportExisting)
-			}
-			fmt.Fprintln(cmd.ErrOrStderr(), text)
+		result := "added"
+		if existing > 0 {
+			result += fmt.Sprintf(", %s %s", humanize.Number(existing), k.ImportExisting)
 		}
-		return err
+		return reportCount(cmd, added, "element", result, err)
 	})
 	recordFlags.add(importCmd, k)
 	if k.Name == "queue" {
@@ -147,10 +146,7 @@ func addPrefixCommands(add addSubcommandFunc, watch *cobra.Command) {
 	cli.AllowEmpty(watch, "key", "prefix")
 	add("delete-prefix NETWORK NAME PREFIX", "Atomically remove the elements whose keys start with a prefix", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		n, err := collection.DeletePrefix(cmd.Context(), c, args[0])
-		if err == nil {
-			fmt.Fprintln(cmd.ErrOrStderr(), humanize.Count(n, "element"), "deleted")
-		}
-		return err
+		return reportCount(cmd, n, "element", "deleted", err)
 	})
 }
 
@@ -162,11 +158,21 @@ func addSourceCommands(add addSubcommandFunc, k *collection.Kind) {
 	}).Flags().BoolVar(&asJSON, "json", false, "print JSON Lines")
 	add("delete-source NETWORK NAME SOURCE...", "Delete sources, so that their numbers are accepted again", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		n, err := k.DeleteSources(cmd.Context(), c, args)
-		if err == nil || n > 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), humanize.Count(n, "source"), "deleted")
-		}
-		return err
+		return reportCount(cmd, n, "source", "deleted", err)
 	})
+}
+
+// reportCount prints a line such as "3 jobs removed" for a bulk operation, and returns the operation's error. n counts only the
+// acknowledged changes, so it is a lower bound if the outcome of a write is unknown.
+func reportCount(cmd *cobra.Command, n int, noun, result string, err error) error {
+	switch count := humanize.Count(n, noun); {
+	case err != nil && n == 0:
+	case errors.Is(err, groups.ErrOutcomeUnknown):
+		fmt.Fprintf(cmd.ErrOrStderr(), "at least %s %s; further writes may have been applied\n", count, result)
+	default:
+		fmt.Fprintln(cmd.ErrOrStderr(), count, result)
+	}
+	return err
 }
 
 // joinNonEmpty joins the non-empty parts with spaces. At least one part must be non-empty.

@@ -12,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 )
@@ -54,20 +53,14 @@ func addAppendCommand(add addSubcommandFunc) {
 			o.IfNext = &next
 		}
 		r, err := collection.Append(cmd.Context(), c, args, o)
-		if err == nil || r.Appended > 0 {
-			text := humanize.Count(r.Appended, "item") + " appended"
-			if r.Appended > 0 {
-				text += fmt.Sprintf(", up to offset %d", r.Last)
-			}
-			if r.Skipped > 0 {
-				text += fmt.Sprintf("; the log already had %s of this source", humanize.Number(r.Skipped))
-			}
-			fmt.Fprintln(cmd.ErrOrStderr(), text)
+		result := "appended"
+		if r.Appended > 0 {
+			result += fmt.Sprintf(", up to offset %d", r.Last)
 		}
-		if cmd.Context().Err() != nil && errors.Is(err, groups.ErrOutcomeUnknown) { // The count omits the lines that err names.
-			return &cli.ExitError{Code: exitInterrupted, Err: fmt.Errorf("interrupted: %w", err)}
+		if r.Skipped > 0 {
+			result += fmt.Sprintf("; the log already had %s of this source", humanize.Number(r.Skipped))
 		}
-		return err
+		return reportCount(cmd, r.Appended, "item", result, err)
 	})
 	cmd.Long = `Appends the arguments atomically. Without arguments, it appends one item for each line of standard
 input (JSON Lines), and skips blank lines. It stops at the first invalid line, after appending the
@@ -190,11 +183,11 @@ func addDeadLetterCommands(add addSubcommandFunc) {
 			offsets = append(offsets, offset)
 		}
 		n, err := collection.RetryFailedItems(cmd.Context(), c, args[0], offsets)
-		return reportJobs(cmd, n, "retried", err)
+		return reportCount(cmd, n, "job", "retried", err)
 	})
 	add("purge-failed NETWORK NAME GROUP", "Remove all dead letters of a worker group", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		n, err := collection.PurgeFailedItems(cmd.Context(), c, args[0])
-		return reportJobs(cmd, n, "removed", err)
+		return reportCount(cmd, n, "job", "removed", err)
 	})
 }
 

@@ -78,6 +78,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/transport/p2p"
 )
@@ -109,12 +110,21 @@ func main() {
 	case cli.IsClosedPipe(err):
 		os.Exit(exitBrokenPipe) // silently, like a process killed by SIGPIPE
 	case interrupted:
-		printError(ctx, errors.New("interrupted"))
+		printError(ctx, interruptError(err))
 		os.Exit(exitInterrupted)
 	case err != nil:
 		printError(ctx, err)
 		os.Exit(1)
 	}
+}
+
+// interruptError returns the message for a command that a signal has ended with err. It includes err if a write may have been
+// applied, so that the user does not simply repeat it.
+func interruptError(err error) error {
+	if errors.Is(err, groups.ErrOutcomeUnknown) {
+		return fmt.Errorf("interrupted: %w", err)
+	}
+	return errors.New("interrupted")
 }
 
 // printError prints err to standard error. It strips the prefixes that package mosaik adds, to avoid repeating them.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // addSubcommandFunc adds a subcommand with the flags that all subcommands of a collection share.
@@ -35,11 +34,11 @@ func addJobCommands(add addSubcommandFunc) {
 	})
 	add("retry-failed NETWORK NAME", "Make all dead letters ready", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		n, err := collection.RetryFailed(cmd.Context(), c)
-		return reportJobs(cmd, n, "retried", err)
+		return reportCount(cmd, n, "job", "retried", err)
 	}).Long = "Makes all dead letters ready, and resets their attempts."
 	add("purge-failed NETWORK NAME", "Remove all dead letters", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		n, err := collection.PurgeFailed(cmd.Context(), c)
-		return reportJobs(cmd, n, "removed", err)
+		return reportCount(cmd, n, "job", "removed", err)
 	}).Long = "Removes all dead letters."
 	add("pause NETWORK NAME", "Stop all workers from claiming jobs", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return collection.Pause(cmd.Context(), c, true)
@@ -49,14 +48,6 @@ func addJobCommands(add addSubcommandFunc) {
 	})
 	addPolicyCommand(add)
 	addScheduleCommands(add)
-}
-
-// reportJobs prints how many jobs a bulk operation has changed, and returns the operation's error.
-func reportJobs(cmd *cobra.Command, n int, verb string, err error) error {
-	if err == nil || n > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), humanize.Count(n, "job"), verb)
-	}
-	return err
 }
 
 func addPolicyCommand(add addSubcommandFunc) {
