@@ -58,7 +58,8 @@ func (t *Table) findHeader(head string) error {
 			return fmt.Errorf("line %d has %q, but may be a row below the header in line %d; name a column of that header, "+
 				"or remove the lines above line %[1]d", t.headerLine+len(above), wanted, t.headerLine+i)
 		}
-		if t.headerLine += len(above); len(above) > 0 {
+		t.headerLine += len(above)
+		if len(above) > 0 {
 			t.Warnings = append(t.Warnings, "skipped "+humanize.Count(len(above), "line")+" above the header")
 		}
 		return t.chooseDelimiter(rest, string(found), true)
@@ -171,7 +172,8 @@ func (t *Table) setHeader(r row) error {
 	t.fields = nil
 	for i, cell := range r.cells {
 		name := headerName(cell)
-		if r.cells[i] = name; name == "" {
+		r.cells[i] = name
+		if name == "" {
 			continue
 		}
 		isNumberOrDate := strings.ContainsFunc(name, unicode.IsDigit) && !strings.ContainsFunc(name, unicode.IsLetter)

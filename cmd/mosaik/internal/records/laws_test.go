@@ -66,7 +66,8 @@ func TestNumbersKeepTheirValue(t *testing.T) {
 		var values []*big.Rat
 		for i, cell := range cells {
 			value, _ := new(big.Rat).SetString(strings.NewReplacer(",", "", " ", "").Replace(cell))
-			if values = append(values, value); o.DecimalComma {
+			values = append(values, value)
+			if o.DecimalComma {
 				cells[i] = strings.NewReplacer(",", ".", ".", ",").Replace(cell)
 			}
 		}
@@ -93,7 +94,8 @@ func TestNumbersKeepTheirValue(t *testing.T) {
 			case isNumber != strings.Contains(summary, `column "v": number`):
 				t.Fatalf("the summary for %s is %s", got[i], summary)
 			case isNumber && got[i] != cell && !shown:
-				if shown = true; !strings.Contains(summary, fmt.Sprintf(`%q in line %d becomes %s, unless you pass --text "v"`, cell, i+2, got[i])) {
+				shown = true
+				if !strings.Contains(summary, fmt.Sprintf(`%q in line %d becomes %s, unless you pass --text "v"`, cell, i+2, got[i])) {
 					t.Fatalf("%s has become %s, and the summary is %s", cell, got[i], summary)
 				}
 			}
@@ -145,7 +147,8 @@ func TestSummary(t *testing.T) {
 		"TRUE false": "boolean",
 	} {
 		_, got, err := importField(columnFile(",", strings.Fields(cells)...), Options{}, "v")
-		if want = "column \"id\": string\ncolumn \"v\": " + want; err != nil || got != want {
+		want = "column \"id\": string\ncolumn \"v\": " + want
+		if err != nil || got != want {
 			t.Errorf("%s: got %s, %v; want %s", cells, got, err, want)
 		}
 	}

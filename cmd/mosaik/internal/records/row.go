@@ -68,7 +68,8 @@ func isBetweenRows(c rune) bool { return c == '\r' || c == '\n' || c == '\ufeff'
 
 // read returns the next row, or io.EOF.
 func (r *rowReader) read() (row, error) {
-	if r.take(isBetweenRows); r.next == endOfText {
+	r.take(isBetweenRows)
+	if r.next == endOfText {
 		return row{}, r.err
 	}
 	r.size = 0
