@@ -148,7 +148,7 @@ func TestAppendLinesInLargeBatches(t *testing.T) {
 	})
 }
 
-// A reader that follows a small log gets all lines of an input that is larger than the log.
+// A reader that follows a small log gets all lines of a larger input, because no batch fills the log.
 func TestAppendLinesToSmallLog(t *testing.T) {
 	t.Parallel()
 	const keepBytes = 16 << 10
@@ -182,6 +182,10 @@ func TestAppendLinesToSmallLog(t *testing.T) {
 			in := strings.NewReader(strings.Repeat(strings.Repeat("x", itemBytes)+"\n", lines))
 			if r, err := (testLog[string]{t, log, client}).appendLines(AppendOptions{Text: true}, in); err != nil || r.Appended != lines {
 				t.Errorf("items of %d bytes: got %+v, %v", itemBytes, r, err)
+			}
+			// A log always keeps its latest append, so it exceeds its limit if that batch does.
+			if info, err := log.Info(ctx); err != nil || info.Bytes > keepBytes {
+				t.Errorf("items of %d bytes: the log has %d bytes (%v)", itemBytes, info.Bytes, err)
 			}
 		})
 	}
