@@ -4869,7 +4869,7 @@ var Consumer = class {
     return this._ask("GET", "", { signal: signalOf("info", options) });
   }
   /**
-   * Continue at a position. Current readers and workers lose their leases.
+   * Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item.
    * @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
@@ -5017,7 +5017,7 @@ var Workers = class extends Consumer {
     this.#query = query;
   }
   /**
-   * Continue at a position. Current workers lose their leases.
+   * Continue at a position. A forward move skips the unfinished items before it, and repeats nothing.
    * @override @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {

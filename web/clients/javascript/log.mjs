@@ -346,7 +346,7 @@ class Consumer {
   }
 
   /**
-   * Continue at a position. Current readers and workers lose their leases.
+   * Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item.
    * @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
@@ -518,7 +518,7 @@ export class Workers extends Consumer {
   }
 
   /**
-   * Continue at a position. Current workers lose their leases.
+   * Continue at a position. A forward move skips the unfinished items before it, and repeats nothing.
    * @override @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {

@@ -201,7 +201,7 @@ declare class Consumer {
      */
     info(options?: ExtraOptions): Promise<any>;
     /**
-     * Continue at a position. Current readers and workers lose their leases.
+     * Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item.
      * @param {Position} to @param {ExtraOptions} [options]
      */
     seek(to: Position, options?: ExtraOptions): Promise<void>;
@@ -259,7 +259,7 @@ export declare class Workers<T extends Bound[0] = any, Bound extends [any] = [an
      */
     constructor(transport: Transport, parent: string, name: string, query: Record<string, any>, reportLoss: (loss: Loss) => void);
     /**
-     * Continue at a position. Current workers lose their leases.
+     * Continue at a position. A forward move skips the unfinished items before it, and repeats nothing.
      * @override @param {Position} to @param {ExtraOptions} [options]
      */
     seek(to: Position, options?: ExtraOptions): Promise<void>;

@@ -158,7 +158,7 @@ class Consumer:
         return run_blocking(self._consumer.info())
 
     def seek(self, to: Position) -> None:
-        """Continue at a position. Current readers and workers lose their leases."""
+        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
         run_blocking(self._consumer.seek(to))
 
     def delete(self) -> bool:

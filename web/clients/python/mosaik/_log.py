@@ -315,7 +315,7 @@ class AsyncConsumer:
         return dict(await self._transport.ask(Request("GET", self._path)))
 
     async def seek(self, to: Position) -> None:
-        """Continue at a position. Current readers and workers lose their leases."""
+        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
         await self._transport.ask(Request("POST", self._path + "/seek", {"to": _position(to)}))
 
     async def delete(self) -> bool:
@@ -494,7 +494,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         self._log._trimmed(loss, self._skip_trimmed)
 
     async def seek(self, to: Position) -> None:
-        """Continue at a position. Current readers and workers lose their leases."""
+        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})
         await self._transport.ask(Request("POST", self._path + "/seek", query))
 
