@@ -99,7 +99,7 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 		// A page that the refusal has only shortened has no error.
 		refused := !c.route.writes() && memory != nil && (errors.Is(err, errAwaitMemory) || !memory.isGranted())
 		if !refused {
-			return res, err
+			return res, c.results.explain(err)
 		}
 		if err := memory.wait(ctx); err != nil {
 			return response{}, err

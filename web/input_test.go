@@ -65,7 +65,7 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 		c.want(400, "not JSON", "PUT", at+"?key=a", `{"x":`, "Content-Type", "application/json")
 		c.want(400, "must be string, not 5", "PUT", at+"?key=a", `5`, "Content-Type", "application/json; charset=utf-8")
 		c.want(200, "", "PUT", at+"?key=a", strings.Repeat("x", 2000))
-		c.want(413, "larger than 2000 bytes", "PUT", at+"?key=a", strings.Repeat("x", 2001))
+		c.want(413, "has 2001 bytes, and the limit is 2000", "PUT", at+"?key=a", strings.Repeat("x", 2001))
 		if len(h.requestSlots) != 0 || h.memory.usage(forBodies) != 0 {
 			t.Errorf("%d requests and %d bytes of bodies are still reserved", len(h.requestSlots), h.memory.usage(forBodies))
 		}

@@ -26,6 +26,7 @@ type responseMemory struct {
 	mu      sync.Mutex
 	fetched int          // bytes of stored values
 	held    *reservation // nil while fetched is small; it may not be granted yet
+	expired error        // why the wait for unread values has failed
 }
 
 // Value implements context.Context.
@@ -71,9 +72,22 @@ func (m *responseMemory) Reserve(ctx context.Context, size int, stage clientopt.
 	}
 	if err := m.held.wait(ctx); err != nil {
 		m.held = nil
+		if stage == clientopt.Unread {
+			m.expired = err
+		}
 		return fmt.Errorf("%w: %v", groups.ErrOverloaded, err) // A problem would hide the effect that the client adds.
 	}
 	return nil
+}
+
+// explain adds a failed wait for memory to the error of a call. The client of a log reports only the deadline in that case.
+func (m *responseMemory) explain(err error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil || m.expired == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %v", err, m.expired)
 }
 
 // rewind keeps the reservation for the next values instead of the previous ones, and returns it. It may return nil.

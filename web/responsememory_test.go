@@ -191,11 +191,12 @@ func TestEveryRouteReservesMemory(t *testing.T) {
 		name := r.method + " " + r.path
 		_, isOutcome := r.response.(outcome) // Only some writes report the value that they have replaced.
 		_, isPush := r.response.(pushed)
+		_, isMove := r.response.(moved)
 		if r.response == nil || !holdsValues(reflect.TypeOf(r.response)) || unreservedRoutes[name] != "" {
 			continue
 		}
 		t.Run(strings.ReplaceAll(name, "/", " "), func(t *testing.T) {
-			returnsValue := !isOutcome && !isPush
+			returnsValue := !isOutcome && !isPush && !isMove
 			if !returnsValue {
 				tier.Need(t, tier.CI, "it starts a node for each write")
 				withValue(t, r, probeSize, func(c *cluster) { returnsValue = c.startBurst(r, 1, 1, probeSize).finish() > 0 })
