@@ -102,7 +102,8 @@ func (b *budget) hardLimit() int { return b.limit + b.slack }
 
 // errNoMemory returns the error for a request that the budget has no room for.
 func (b *budget) errNoMemory() *problem {
-	return errorf(functions.ResourceExhausted, "too many large requests and responses in flight: they share %d MiB of memory", b.limit>>20)
+	return errorf(functions.ResourceExhausted, "too many large requests and responses in flight: they share %d MiB of memory; "+
+		"retry later, or raise the server's memory limit if it is below 1 GiB", b.limit>>20)
 }
 
 // grantLocked grants the waiting requests that fit.

@@ -113,7 +113,7 @@ const scenarios = {
     const info = await events.info();
     equal([info.keep_bytes, info.keep_for_ms, info.keep_unread], [2500, 3_600_000, true]);
     const workers = events.workers("billing", { orderBy: "account", start: 1, stopAtDeadLetter: true });
-    await workers.seek("oldest");
+    equal(await workers.seek("oldest"), { skipped: 0, repeated: 0 });
     equal((await workers.info()).stop_at_dead_letter, true);
     equal(
       [await events.appendIf(1, [item, item]), await events.appendIf(1, [item])],

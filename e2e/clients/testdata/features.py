@@ -117,7 +117,7 @@ def retention() -> None:
     events.set_retention(keep_bytes=1, keep_for=3600, initial=True)
     equal([events.info()[name] for name in ("keep_bytes", "keep_for_ms", "keep_unread")], [2500, 3_600_000, True])
     workers = events.workers("billing", order_by="account", start=1, stop_at_dead_letter=True)
-    workers.seek("oldest")
+    equal(workers.seek("oldest"), {"skipped": 0, "repeated": 0})
     equal(workers.info()["stop_at_dead_letter"], True)
     equal([events.append_if(1, [item, item]), events.append_if(1, [item])], [mosaik.Span(1, 2), None])
     try:

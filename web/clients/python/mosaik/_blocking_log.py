@@ -157,9 +157,13 @@ class Consumer:
         """Return the progress, including the offset of the oldest unfinished item and the lag."""
         return run_blocking(self._consumer.info())
 
-    def seek(self, to: Position) -> None:
-        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
-        run_blocking(self._consumer.seek(to))
+    def seek(self, to: Position) -> dict[str, int]:
+        """Continue at a position. A reader loses its lease.
+
+        A worker group that moves forward repeats no item, and one that moves back repeats all from the position on.
+        For a worker group, the result has the numbers of "skipped" and "repeated" items. For a cursor, it is empty.
+        """
+        return run_blocking(self._consumer.seek(to))
 
     def delete(self) -> bool:
         """Delete the stored progress, and return whether there was any.

@@ -314,9 +314,14 @@ class AsyncConsumer:
         """Return the progress, including the offset of the oldest unfinished item and the lag."""
         return dict(await self._transport.ask(Request("GET", self._path)))
 
-    async def seek(self, to: Position) -> None:
-        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
+    async def seek(self, to: Position) -> dict[str, int]:
+        """Continue at a position. A reader loses its lease.
+
+        A worker group that moves forward repeats no item, and one that moves back repeats all from the position on.
+        For a worker group, the result has the numbers of "skipped" and "repeated" items. For a cursor, it is empty.
+        """
         await self._transport.ask(Request("POST", self._path + "/seek", {"to": _position(to)}))
+        return {}
 
     async def delete(self) -> bool:
         """Delete the stored progress, and return whether there was any.
@@ -493,10 +498,15 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
     def _report_loss(self, loss: Mapping[str, Any]) -> None:
         self._log._trimmed(loss, self._skip_trimmed)
 
-    async def seek(self, to: Position) -> None:
-        """Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item."""
+    async def seek(self, to: Position) -> dict[str, int]:
+        """Continue at a position. A reader loses its lease.
+
+        A worker group that moves forward repeats no item, and one that moves back repeats all from the position on.
+        For a worker group, the result has the numbers of "skipped" and "repeated" items. For a cursor, it is empty.
+        """
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})
-        await self._transport.ask(Request("POST", self._path + "/seek", query))
+        effect = await self._transport.ask(Request("POST", self._path + "/seek", query))
+        return {name: effect[name] for name in ("skipped", "repeated") if name in effect}
 
     async def failed(self) -> AsyncGenerator[dict[str, Any]]:
         """Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback."""
