@@ -20,6 +20,9 @@ var (
 
 	// grouped matches a number whose only point or comma may separate either the thousands or the fraction.
 	grouped = regexp.MustCompile(`^[-+\x{2212}]?[1-9]\d{0,2}[.,]\d{3}$`)
+
+	// smallExponent matches an exponent that does not result from rounding a long integer, unlike that of 4E+12.
+	smallExponent = regexp.MustCompile(`E(-\d+|\+0[0-7])$`)
 )
 
 // column summarizes the cells of a CSV column that are not empty.
@@ -29,7 +32,7 @@ type column struct {
 	hasCode, mayHaveCode           bool
 	hasInteger                     bool // some number has neither a point nor a comma
 	showsNotation                  bool // the points and commas of some number have only one meaning
-	isScientific                   bool // some number has an exponent that does not result from rounding a long integer
+	isScientific                   bool // some number matches smallExponent
 	declaredNumber                 bool // see Options.Number
 
 	// Each sample is the first cell of its kind.
@@ -88,9 +91,8 @@ func (c *column) addNumber(s sample, n json.Number, decimalComma bool) {
 	}
 	if shortened.MatchString(s.cell) {
 		c.rounded = cmp.Or(c.rounded, s)
-	} else if strings.Contains(s.cell, "E") {
-		c.isScientific = true
 	}
+	c.isScientific = c.isScientific || smallExponent.MatchString(s.cell)
 	switch {
 	case codeOrNumber.MatchString(s.cell):
 		c.mayHaveCode = true

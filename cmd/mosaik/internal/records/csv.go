@@ -31,11 +31,11 @@ func (t *Table) findHeader(head string) error {
 	if m := separatorLine.FindStringSubmatch(head); m != nil {
 		t.headerLine, delimiters, head = 2, m[1], head[len(m[0]):]
 	}
-	if d := strings.NewReplacer("tab", "\t", `\t`, "\t").Replace(t.options.Delimiter); utf8.RuneCountInString(d) == 1 {
-		delimiters = d
-	} else if d != "" {
-		return fmt.Errorf(`--delimiter: %q is neither one character nor "tab"`, t.options.Delimiter)
+	d := strings.NewReplacer("tab", "\t", `\t`, "\t").Replace(t.options.Delimiter)
+	if utf8.RuneCountInString(d) > 1 || strings.ContainsAny(d, "\"\r\n") {
+		return fmt.Errorf(`--delimiter: %q is invalid; use "tab", or one character that is neither a quote nor a line end`, t.options.Delimiter)
 	}
+	delimiters = cmp.Or(d, delimiters)
 	for line := range strings.Lines(head) {
 		if strings.Trim(line, delimiters+"\" \t\n") != "" {
 			break
@@ -123,7 +123,7 @@ func (t *Table) chooseDelimiter(text, delimiters string, allowSingle bool) error
 	if len(found) > 1 {
 		fitting = slices.DeleteFunc(slices.Clone(found), func(d rune) bool {
 			trial := Table{source: t.source, headerLine: t.headerLine, delimiter: d}
-			return trial.scanCSV(func(record) error { return nil }) != nil || trial.shortRows > 0
+			return trial.scanCSV(func(record) error { return nil }) != nil
 		})
 	}
 	if len(fitting) != 1 {
@@ -176,15 +176,24 @@ func (t *Table) setHeader(r row) error {
 		if name == "" {
 			continue
 		}
-		isNumberOrDate := strings.ContainsFunc(name, unicode.IsDigit) && !strings.ContainsFunc(name, unicode.IsLetter)
-		if isNumberOrDate && t.options.namedField() == "" {
-			return fmt.Errorf("line %d has %.40q, so it may be data; add a header or, if the line is one, "+
-				"name a column with --number or --text", r.line, name)
-		}
 		if other, ok := columns[name]; ok {
 			return fmt.Errorf("line %d: columns %d and %d are both named %q", r.line, other+1, i+1, name)
 		}
 		columns[name], t.fields = i, append(t.fields, name)
+	}
+	return nil
+}
+
+// checkGuessedHeader fails if a first line that no option identifies as the header may be a row or a title.
+func (t *Table) checkGuessedHeader() error {
+	const remedy = "or, if the line is the header, name a column with --number or --text"
+	for _, name := range t.fields {
+		if strings.ContainsFunc(name, unicode.IsDigit) && !strings.ContainsFunc(name, unicode.IsLetter) {
+			return fmt.Errorf("line %d has %.40q, so it may be data; add a header %s", t.headerLine, name, remedy)
+		}
+	}
+	if t.count > 0 && t.shortRows == t.count {
+		return fmt.Errorf("line %d has more cells than any row, so it may be a title; remove it %s", t.headerLine, remedy)
 	}
 	return nil
 }

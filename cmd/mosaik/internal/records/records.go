@@ -166,9 +166,8 @@ func (t *Table) load(in io.Reader) error {
 		t.Warnings = append(t.Warnings, fmt.Sprintf("added empty cells to the end of %s, starting in line %d",
 			humanize.Count(t.shortRows, "row"), t.firstShortLine))
 	}
-	if hasOnlyShortRows := t.count > 0 && t.shortRows == t.count; err == nil && hasOnlyShortRows && t.options.namedField() == "" {
-		return fmt.Errorf("line %d has more cells than any row, so it may be a title; remove the lines above the header, "+
-			"or name a column with --number or --text", t.headerLine)
+	if err == nil && t.options.namedField() == "" {
+		err = t.checkGuessedHeader()
 	}
 	t.warnAboutTotal(last)
 	return err

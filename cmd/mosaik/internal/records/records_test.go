@@ -147,8 +147,10 @@ func TestErrors(t *testing.T) {
 		{"code,language\nde,German\nid,Indonesian\nit,Italian\n", jsonMap, `line 3 has "id", but may be a row below the header in line 1`},
 		{"code;tags\na;en,id,fr\n", jsonMap, `line 2 has "id", but may be a row below the header in line 1`},
 		{"\"code\"\t\"name\"\n\"1\"\t\"id\"\t\"Indonesian\"\n", jsonMap, `may be a row below the header`},
-		{"id,icd9\na,250.00\nb,401.9\nc,250.0\n", jsonMap, `line 4, column "icd9": "250.0" and "250.00" in line 2 would become equal`},
-		{"id,n,v\na,1.0,2.50\nb,2.5,2.5\n", jsonMap, `line 3, column "v": "2.5" and "2.50" in line 2 would become equal`},
+		{"id,icd9\na,250.00\nb,401.9\nc,250.0\n", jsonMap, `line 4, column "icd9": the cell differs from that in line 2, but both would become the same number`},
+		{"id,n,v\na,1.0,2.50\nb,2.5,2.5\n", jsonMap, `line 3, column "v": the cell differs from that in line 2`},
+		{"id,ean\na,4.00638E+12\nb,4E+12\n", jsonMap, `line 2, column "ean": "4.00638E+12" may be a long number`},
+		{"id,v\na,4.00638E+12\nb,-4.00638E+12\n", jsonMap, `line 2, column "v": "4.00638E+12" may be a long number`},
 		{"id;v\na;1\nb;1,500", jsonMap, `line 3, column "v": "1,500" is ambiguous`},
 		{"id;v\na;1\nb;1,5", jsonMap, `line 3, column "v": "1,5" has a comma; use --decimal-comma`},
 		{"id;unit price\n1;2\n2;1.500", productMap, `line 3, column "unit price": "1.500" is ambiguous`},
@@ -294,6 +296,8 @@ func TestAmbiguousFiles(t *testing.T) {
 		{"k,v\nA,4.00638E+12\n", `--number "v"`, Options{Number: column}, `{"k":"A","v":4006380000000}`},
 		{"k, l;v\nMeier, Ann;Bonn\nLee;Ulm, Donau\n", "--delimiter", Options{Delimiter: ";"}, `{"k, l":"Meier, Ann","v":"Bonn"}`},
 		{"k;v, EUR\r\nTee;9,50\r\n", "--delimiter", Options{Delimiter: ";", DecimalComma: true}, `{"k":"Tee","v, EUR":9.5}`},
+		{"k;v, EUR;note\nTee;9,50\nMilch;1,20;neu\n", "--delimiter", Options{Delimiter: ";", DecimalComma: true}, `{"k":"Tee","note":"","v, EUR":9.5}`},
+		{"k;v, EUR;2026\nTee;9,50;3\n", "--delimiter", Options{Number: []string{"2026"}, DecimalComma: true}, `{"2026":3,"k":"Tee","v, EUR":9.5}`},
 		{"\"a\"\n\"b\"\n\"c\"\n", "--delimiter", Options{Delimiter: ","}, `{"a":"b"}`},
 		{"Prices\nk;v\nA;1\n", "remove the lines above", Options{Value: "v"}, `1`},
 		{"k,v\nA,caf\xe9\n", "--encoding", Options{Encoding: "windows-1252"}, `{"k":"A","v":"café"}`},
@@ -313,6 +317,11 @@ func TestAmbiguousFiles(t *testing.T) {
 	}
 	if got, err := firstValue("[id]\r\nA\r\n", Options{Value: "[id]"}); err != nil || got != `"A"` {
 		t.Errorf("one column in brackets: got %s, %v", got, err)
+	}
+	for _, delimiter := range []string{"\n", "\r", `"`, ",,"} {
+		if got, err := firstValue("a\nb\n", Options{Delimiter: delimiter}); !strings.Contains(fmt.Sprint(err), "--delimiter:") {
+			t.Errorf("the delimiter %q: got %s, %v", delimiter, got, err)
+		}
 	}
 	for _, o := range []Options{{Encoding: "utf-8"}, {Encoding: "shift_jis"}, {Encoding: "ansi"}} {
 		if got, err := firstValue("k,v\nA,caf\xe9\n", o); err == nil || !strings.Contains(err.Error(), "--encoding") {

@@ -18,11 +18,11 @@ func (c *converter) checkDistinct() error {
 	}
 	var numbers keyIndex
 	defer numbers.entries.Close()
-	cellOf := func(r record, field string) string { return strings.TrimSpace(r.values[field].(string)) }
 	err := c.scanCSV(func(r record) error {
 		for _, f := range fields {
-			n, _ := parseNumber(cellOf(r, f), c.options.DecimalComma) // An empty cell equals only other empty cells.
-			numbers.add([]byte(n.String()+" "+f), element{Value: []byte(cellOf(r, f))}, r.line)
+			cell := strings.TrimSpace(r.values[f].(string))
+			n, _ := parseNumber(cell, c.options.DecimalComma) // An empty cell equals only other empty cells.
+			numbers.add([]byte(n.String()+" "+f), element{Value: []byte(cell)}, r.line)
 		}
 		return nil
 	})
@@ -30,17 +30,9 @@ func (c *converter) checkDistinct() error {
 	if err = cmp.Or(err, indexErr); err != nil || d.conflict == nil {
 		return err
 	}
-	field, first := fields[d.conflict.record%len(fields)], ""
-	return c.scanCSV(func(r record) error { // The index has only digests of the cells.
-		switch r.line {
-		case d.conflict.firstLine:
-			first = cellOf(r, field)
-		case d.conflict.line:
-			return c.fieldError(r, field, fmt.Errorf("%.40q and %.40q in line %d would become equal; accept that with --number %q, "+
-				"or keep the column as text with --text %[4]q", cellOf(r, field), first, d.conflict.firstLine, field))
-		}
-		return nil
-	})
+	field := fields[d.conflict.record%len(fields)]
+	return c.fieldError(record{line: d.conflict.line}, field, fmt.Errorf("the cell differs from that in line %d, but both would become the same "+
+		"number; accept that with --number %q, or keep the column as text with --text %[2]q", d.conflict.firstLine, field))
 }
 
 // summarize returns the lines of [Table.Summary].
