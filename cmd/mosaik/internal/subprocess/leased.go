@@ -36,7 +36,7 @@ func NextCheck(deadline time.Time) time.Duration {
 // child. It writes its messages to log.
 func (s *Supervisor) RunLeased(child *exec.Cmd, lease Lease, signals <-chan os.Signal, log io.Writer) error {
 	deadline := lease.deadline()
-	if chans.Ready(lease.Done) {
+	if chans.Ready(lease.Done) || !deadline.After(time.Now()) { // Done may be closed a moment after the expiry.
 		return ErrLost
 	}
 	t, err := s.start(child, startOptions{sharesTerminal: true, deadline: deadline})

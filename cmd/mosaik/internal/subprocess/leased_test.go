@@ -30,6 +30,15 @@ func TestLateRenewalDoesNotCount(t *testing.T) {
 	}
 }
 
+// TestExpiredLeaseStartsNothing checks that a process that was paused beyond its lease does not start its command.
+func TestExpiredLeaseStartsNothing(t *testing.T) {
+	t.Parallel()
+	child, lease := exec.Command("true"), Lease{Remaining: func() time.Duration { return 0 }}
+	if err := newSupervisor(t).RunLeased(child, lease, nil, io.Discard); !errors.Is(err, ErrLost) || child.Process != nil {
+		t.Errorf("got %v and the process %v, want ErrLost and no process", err, child.Process)
+	}
+}
+
 // TestCleanupOutlastsRenewedLease checks that the processes of a killed command can clean up for longer than one lease time.
 func TestCleanupOutlastsRenewedLease(t *testing.T) {
 	t.Parallel()
