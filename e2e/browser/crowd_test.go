@@ -97,9 +97,10 @@ func (f *fakeNetwork) next() []byte {
 }
 
 // serveFakeNetwork serves the page with a new state of a fake network each second.
-func serveFakeNetwork(t testing.TB, n int) *httptest.Server {
+func serveFakeNetwork(t testing.TB, n int) *httptest.Server { return serveStates(t, newFakeNetwork(n)) }
+
+func serveStates(t testing.TB, m *fakeNetwork) *httptest.Server {
 	files := http.FileServer(http.Dir("../../web/page"))
-	m := newFakeNetwork(n)
 	for range 60 { // Fill the history of the charts.
 		m.next()
 	}

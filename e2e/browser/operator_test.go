@@ -175,7 +175,11 @@ func TestFilterOutlastsShrinkingList(t *testing.T) {
 
 // The page gives the reason for an outage of its server, and removes the errors of that outage afterwards.
 func TestOutageOfServer(t *testing.T) {
-	files := serveFakeNetwork(t, 3).Config.Handler
+	network := newFakeNetwork(6)
+	for i := range network.nodes {
+		network.nodes[i].HTTP = []string{"javascript:void 0", "http://127.0.0.1:1/"}[i%2]
+	}
+	files := serveStates(t, network).Config.Handler
 	var down atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
@@ -187,9 +191,11 @@ func TestOutageOfServer(t *testing.T) {
 	t.Cleanup(server.Close)
 	page := openBrowser(t).open(server.URL)
 	page.shows("Sign out")
+	page.shows("host-000")
 	down.Store(true)
 	server.CloseClientConnections()
 	page.shows(`No connection since .*status 503 \(the list of revoked tokens has no quorum\)`)
+	page.wait("links only to HTTP addresses", "((links) => links.length > 0 && links.every((a) => a.protocol === 'http:'))([...document.querySelectorAll('#lost a')])")
 	page.signOut()
 	page.click("Close the message")
 	page.wait("no error", "!document.querySelector('.refused')")

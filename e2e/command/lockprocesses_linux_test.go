@@ -177,6 +177,21 @@ func TestLockIsLostWithKeeper(t *testing.T) {
 	}
 }
 
+// TestKeeperEndsWithCommand checks that a killed command leaves no keeper behind, whether it holds the lock or waits for it.
+func TestKeeperEndsWithCommand(t *testing.T) {
+	t.Parallel()
+	network := t.TempDir()
+	holder := startHolding(t, network, "--lease=1h")
+	holder.Expect("up")
+	waiter := startHolding(t, network)
+	awaitMembers(t, network, 2)
+	for _, command := range []*proctest.Process{waiter, holder} {
+		keeper := keeperOf(t, command)
+		command.Signal(syscall.SIGKILL)
+		awaitState(t, keeper.Pid, ended)
+	}
+}
+
 // TestNestedLockTerminatesOnce checks that the script of a nested lock receives SIGTERM once.
 func TestNestedLockTerminatesOnce(t *testing.T) {
 	t.Parallel()

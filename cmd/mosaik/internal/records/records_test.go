@@ -136,6 +136,9 @@ func TestErrors(t *testing.T) {
 		{"id,v\n,1", jsonMap, `line 2, column "id": it is missing`},
 		{"id,v\n1.23457E+17,1", jsonMap, `line 2, column "id": 1.23457E+17 looks like`},
 		{"id,v\na,1,5", jsonMap, `line 2, column 3: "5" is in a column without a name`},
+		{"id,v\n1,Meier, Ann\n", jsonMap, `line 2, column 3: "Ann" is in a column without a name`},
+		{"id,v\n\"1\",Meier, Ann\n", jsonMap, `line 2, column 3: "Ann" is in a column without a name`},
+		{"\"id\",\"v\"\n1,Meier, Ann\n", jsonMap, `line 2, column 3: "Ann" is in a column without a name`},
 		{"id\nMeier, Ann", jsonMap, `--delimiter`},
 		{"sep=;\nid;v\na", jsonMap, `line 3, column "v": the row ends after 1 of 2 columns, and the input may be truncated`},
 		{"id,v\na;1\nb,2\n", jsonMap, `line 2, column "v": the row ends after 1 of 2 columns, and may have another delimiter`},
@@ -317,6 +320,9 @@ func TestAmbiguousFiles(t *testing.T) {
 	}
 	if got, err := firstValue("[id]\r\nA\r\n", Options{Value: "[id]"}); err != nil || got != `"A"` {
 		t.Errorf("one column in brackets: got %s, %v", got, err)
+	}
+	if got, err := firstValue("v\n1.500\n", Options{Value: "v"}); !strings.Contains(fmt.Sprint(err), "--decimal-comma") {
+		t.Errorf("one column, whose delimiter does not show the notation: got %s, %v", got, err)
 	}
 	for _, delimiter := range []string{"\n", "\r", `"`, ",,"} {
 		if got, err := firstValue("a\nb\n", Options{Delimiter: delimiter}); !strings.Contains(fmt.Sprint(err), "--delimiter:") {
