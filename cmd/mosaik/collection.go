@@ -166,10 +166,9 @@ func addSourceCommands(add addSubcommandFunc, k *collection.Kind) {
 // acknowledged changes, so it is a lower bound if the outcome of a write is unknown.
 func reportCount(cmd *cobra.Command, n int, noun, result string, err error) error {
 	switch count := humanize.Count(n, noun); {
-	case err != nil && n == 0:
 	case errors.Is(err, groups.ErrOutcomeUnknown):
 		fmt.Fprintf(cmd.ErrOrStderr(), "at least %s %s; further writes may have been applied\n", count, result)
-	default:
+	case err == nil || n > 0:
 		fmt.Fprintln(cmd.ErrOrStderr(), count, result)
 	}
 	return err

@@ -52,6 +52,8 @@ func TestInterruptedCount(t *testing.T) {
 				if m := count.FindStringSubmatch(out.String()); m != nil {
 					reported, _ = strconv.Atoi(m[2])
 					isLowerBound = isLowerBound && m[1] != ""
+				} else if strings.HasPrefix(command, "vec") {
+					isLowerBound = false // Without a count, a user assumes that nothing was added.
 				}
 				if n := stored(); reported > n || reported < n && !isLowerBound {
 					t.Errorf("%s: %d elements are stored after %q and %q", command, n, &out, interruptError(err))

@@ -96,6 +96,8 @@ func (t *Table) notNumber(cell string) error {
 		return fmt.Errorf("%.40q is not a number", cell)
 	case t.options.DecimalComma:
 		return fmt.Errorf("%.40q has a decimal point or several commas, but --decimal-comma is set", cell)
+	case !strings.Contains(cell, ","):
+		return fmt.Errorf("%.40q has several points; use --decimal-comma if they separate thousands", cell)
 	default:
 		return fmt.Errorf("%.40q has a comma; use --decimal-comma if it is the decimal separator", cell)
 	}

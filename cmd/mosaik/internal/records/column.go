@@ -74,7 +74,7 @@ func (t *Table) addCell(c *column, s sample, quoted bool) {
 		t.quotesMarkText = t.quotesMarkText || !quoted
 	} else if _, ok := parseBool(s.cell); ok {
 		c.bools++
-	} else if _, ok := parseNumber(s.cell, !decimalComma); ok {
+	} else if _, ok := parseNumber(s.cell, !decimalComma); ok && !codeOrNumber.MatchString(s.cell) {
 		c.otherNotation = cmp.Or(c.otherNotation, s)
 	} else {
 		c.text = cmp.Or(c.text, s)

@@ -148,20 +148,50 @@ func (t *Table) scanCSV(each func(record) error) error {
 		case strings.TrimSpace(strings.Join(r.cells, "")) == "":
 		case len(t.fields) > 1 && slices.EqualFunc(r.cells, first.cells, func(cell, name string) bool { return headerName(cell) == name }):
 		default:
-			if r.line == first.line+1 && lacksIndex(first, r) {
-				header = append([]string{""}, header...)
+			if r.line == first.line+1 {
+				header, err = headerFor(first, r)
 			}
-			err = t.scanRow(r, header, each)
+			err = cmp.Or(err, t.checkQuotedLines(r, len(header)))
+			if err == nil {
+				err = t.scanRow(r, header, each)
+			}
 		}
 	}
 	return ignoreEOF(err)
 }
 
-// lacksIndex reports whether a header has no cell for the row numbers. R's write.table writes such a header, and quotes the
+// rule matches the cells of the line that psql, sqlcmd and Markdown draw below a header.
+var rule = regexp.MustCompile(`^[-+:]*--[-+:]*$`)
+
+// headerFor returns the names of the cells of the first row. R's write.table writes no name for the row numbers, and quotes the
 // names and the row numbers.
-func lacksIndex(header, r row) bool {
-	hasExtraCell := len(r.cells) == len(header.cells)+1 && r.cells[len(header.cells)] != ""
-	return hasExtraCell && r.quoted[0] && isIndex(r.cells[0]) && !slices.Contains(header.quoted, false)
+func headerFor(header, r row) ([]string, error) {
+	hasExtraCell := len(r.cells) == len(header.cells)+1
+	mayLackIndex := hasExtraCell && r.quoted[0] && isIndex(r.cells[0]) && !slices.Contains(header.quoted, false)
+	switch {
+	case len(header.cells) > 1 && rule.MatchString(strings.Join(r.cells, "")):
+		return nil, fmt.Errorf("line %d has only dashes, so it may underline the header; remove it", r.line)
+	case !mayLackIndex:
+		return header.cells, nil
+	case r.cells[len(header.cells)] == "":
+		return nil, fmt.Errorf("line %d has one more cell than the header; add a delimiter to the start of the header if the rows "+
+			"start with their number, and otherwise to its end", r.line)
+	}
+	return append([]string{""}, header.cells...), nil
+}
+
+// checkQuotedLines fails if each line of a TSV row is also a complete row. Databases write TSV without quoting, so the quotes may be text.
+func (t *Table) checkQuotedLines(r row, columns int) error {
+	mayBeUnquoted := t.delimiter == '\t' && t.options.Delimiter == "" && columns > 1 && slices.Contains(r.quoted, true)
+	if !mayBeUnquoted {
+		return nil
+	}
+	lines := strings.FieldsFunc(strings.Join(r.cells, "\t"), isBetweenRows)
+	if len(lines) == 1 || slices.ContainsFunc(lines, func(line string) bool { return strings.Count(line, "\t") != columns-1 }) {
+		return nil
+	}
+	return fmt.Errorf("line %d: a quoted cell spans complete rows, so its quotes may be text; "+
+		"export the file as CSV or, if it does quote its cells, pass --delimiter tab", r.line)
 }
 
 func headerName(cell string) string { return strings.Join(strings.Fields(input.Text(cell)), " ") }
@@ -177,7 +207,7 @@ func (t *Table) setHeader(r row) error {
 			continue
 		}
 		if other, ok := columns[name]; ok {
-			return fmt.Errorf("line %d: columns %d and %d are both named %q", r.line, other+1, i+1, name)
+			return fmt.Errorf("line %d: columns %d and %d are both named %q; rename one", r.line, other+1, i+1, name)
 		}
 		columns[name], t.fields = i, append(t.fields, name)
 	}
@@ -236,6 +266,8 @@ func (r row) doubtIfShort() string {
 		return "the input may be truncated"
 	case single && strings.ContainsAny(r.cells[0], commonDelimiters):
 		return "may have another delimiter"
+	case single && strings.HasPrefix(r.cells[0], "# "):
+		return "may be a comment"
 	case single && r.isLast && strings.Contains(r.cells[0], " "):
 		return "may be a note below the table"
 	}
