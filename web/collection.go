@@ -95,9 +95,8 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 	}
 	for {
 		res, err := c.serveOnce(transferCtx)
+		refused := c.results.hasRefused() // A page that the refusal has only shortened has no error.
 		memory := c.results.rewind()
-		// A page that the refusal has only shortened has no error.
-		refused := !c.route.writes() && memory != nil && (errors.Is(err, errAwaitMemory) || !memory.isGranted())
 		if !refused {
 			return res, c.results.explain(err)
 		}

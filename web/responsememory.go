@@ -27,6 +27,7 @@ type responseMemory struct {
 	fetched int          // bytes of stored values
 	held    *reservation // nil while fetched is small; it may not be granted yet
 	expired error        // why the wait for unread values has failed
+	refused bool         // Reserve has returned errAwaitMemory since the last rewind or release
 }
 
 // Value implements context.Context.
@@ -63,9 +64,10 @@ func (m *responseMemory) Reserve(ctx context.Context, size int, stage clientopt.
 		}
 	}
 	if !route.writes() && !m.held.isGranted() {
+		m.refused = true
 		return errAwaitMemory
 	}
-	if stage == clientopt.Written && !route.claims && !route.repeatable { // The result may be the only copy of a removed value.
+	if stage == clientopt.Written && route.mayRemoveValue() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(m.Context, maxTimeout)
 		defer cancel()
@@ -90,11 +92,18 @@ func (m *responseMemory) explain(err error) error {
 	return fmt.Errorf("%w: %v", err, m.expired)
 }
 
+// hasRefused reports whether the current read lacks values, even if its memory has been granted since.
+func (m *responseMemory) hasRefused() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refused
+}
+
 // rewind keeps the reservation for the next values instead of the previous ones, and returns it. It may return nil.
 func (m *responseMemory) rewind() *reservation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.fetched = 0
+	m.fetched, m.refused = 0, false
 	return m.held
 }
 
@@ -105,5 +114,5 @@ func (m *responseMemory) release() {
 	if m.held != nil {
 		m.held.release()
 	}
-	m.fetched, m.held = 0, nil
+	m.fetched, m.held, m.refused = 0, nil, false
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"reflect"
 	"runtime"
 	"slices"
@@ -255,15 +256,95 @@ func TestReadsWaitForMemory(t *testing.T) {
 	})
 }
 
+// A read that was refused is repeated, even if it has no error and its memory is granted before it returns. A long poll does not wait again.
+func TestRefusedReadIsRepeated(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		s, value := c.handlers[0].(*server), quoted(100_000)
+		c.want(0, 200, "", "POST logs/c", value)
+		occupied := s.memory.charge(forSubscribers, s.memory.limit)
+		isRead := func(r *route) bool { return r.method == "GET" && r.path == "api/logs/{name}/items" }
+		var waits []time.Duration
+		s.routes[slices.IndexFunc(s.routes, isRead)].serve = func(ctx context.Context, call *call) (response, error) {
+			defer occupied.release()
+			waits = append(waits, call.params.wait())
+			if res, err := readLog(ctx, call); err == nil {
+				return res, nil
+			}
+			return response{value: logPage{}}, nil
+		}
+		if r := c.do(0, "GET logs/c/items?wait=1m", ""); !strings.Contains(r.body, value) {
+			c.t.Errorf("got %d %.200s", r.status, r.body)
+		}
+		if want := []time.Duration{time.Minute, 0}; !slices.Equal(waits, want) {
+			c.t.Errorf("the reads have the waits %v, want %v", waits, want)
+		}
+	})
+}
+
+// A page that outgrows its first reservation returns all of its memory.
+func TestGrowingPageReleasesMemory(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		for range 8 {
+			c.want(0, 200, "", "POST logs/c", quoted(100_000))
+		}
+		for _, node := range []int{0, outsider} {
+			if r := c.do(node, "GET logs/c/items", ""); !strings.Contains(r.body, `"offset":8,`) {
+				c.t.Errorf("node %d: got %d %.200s", node, r.status, r.body)
+			}
+			if used := c.handlers[node].(*server).memory.usage(forMediumResults, forResults); used != 0 {
+				c.t.Errorf("node %d holds %d bytes after the request", node, used)
+			}
+		}
+	})
+}
+
+// A tail reports that a loss is an estimate even if its first item needs a reservation.
+func TestTailOfLargeItemReportsEstimatedLoss(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		c.trim()
+		c.want(0, 200, "", "POST logs/c", quoted(2*freeBatch))
+		for _, node := range []int{0, outsider} {
+			c.tail(node, "from=1999-01-01T00:00:00Z", "").expect(`"start"`, `"estimated":true`)
+		}
+	})
+}
+
+// expiringRecorder records nothing once a write deadline has passed, like a stream of HTTP/2.
+type expiringRecorder struct {
+	*httptest.ResponseRecorder
+	deadline time.Time
+}
+
+func (w *expiringRecorder) isExpired() bool {
+	return !w.deadline.IsZero() && time.Now().After(w.deadline)
+}
+
+func (w *expiringRecorder) SetWriteDeadline(deadline time.Time) error {
+	if !w.isExpired() {
+		w.deadline = deadline
+	}
+	return nil
+}
+
+func (w *expiringRecorder) Write(p []byte) (int, error) {
+	if w.isExpired() {
+		return 0, context.DeadlineExceeded
+	}
+	return w.ResponseRecorder.Write(p)
+}
+
 // A removed value reaches its caller even if the wait for memory exceeds the timeout.
 func TestRemovedValueWaitsForMemory(t *testing.T) {
+	const wait = 90 * time.Second // longer than the write deadline of other requests
 	withCluster(t, []*kind{listKind}, func(c *cluster) {
 		for _, node := range []int{0, outsider} {
 			memory, value := &c.handlers[node].(*server).memory, quoted(100_000)
 			c.want(0, 200, "", "POST lists/c", value)
-			time.AfterFunc(time.Minute, memory.charge(forSubscribers, memory.limit).release)
-			if r := c.do(node, "POST lists/c/pop", ""); !strings.Contains(r.body, value) || r.took < time.Minute {
-				c.t.Errorf("node %d: got %d after %v: %.200s", node, r.status, r.took, r.body)
+			time.AfterFunc(wait, memory.charge(forSubscribers, memory.limit).release)
+			w, start := &expiringRecorder{ResponseRecorder: httptest.NewRecorder()}, time.Now()
+			c.handlers[node].ServeHTTP(w, localRequest("POST", "/api/lists/c/pop", "", "Content-Type", "application/json"))
+			if took := time.Since(start); !strings.Contains(w.Body.String(), value) || took < wait {
+				c.t.Errorf("node %d: got %d after %v: %.200s", node, w.Code, took, w.Body)
 			}
 		}
 	})

@@ -49,6 +49,12 @@ type route struct {
 // writes reports whether the route can have side effects.
 func (r *route) writes() bool { return !isSafeMethod(r.method) }
 
+// mayRemoveValue reports whether the result of the route may be the only copy of a value. Such a result waits for memory for up to
+// maxTimeout, whatever the timeout of its request is.
+func (r *route) mayRemoveValue() bool {
+	return r.kind != nil && r.writes() && !r.claims && !r.repeatable
+}
+
 // largeResult is the size in bytes from which a response counts forResults.
 const largeResult = 1 << 20
 

@@ -373,7 +373,11 @@ func (c *call) acquireSlots() (free func(), err error) {
 
 // extendWriteDeadline moves the write deadline so that the request has its full timeout from this moment.
 func (c *call) extendWriteDeadline() {
-	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(c.limits.uploadTimeout + c.timeout() + c.transferTime() + c.limits.writeTimeout))
+	longest := c.limits.uploadTimeout + c.timeout() + c.transferTime() + c.limits.writeTimeout
+	if c.route.mayRemoveValue() { // HTTP/2 resets a stream at its deadline, even if no write is pending.
+		longest += maxTimeout
+	}
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(longest))
 }
 
 // timeout returns the time allowed for the request, including the wait parameter but not transferTime.
