@@ -95,3 +95,48 @@ func TestFormat10ExcludesPreviousRelease(t *testing.T) {
 		}
 	}
 }
+
+// The mark of a rival must not stop a member of v0.15, so the histories stay apart until that member is upgraded.
+func TestFormat10OfRivalWaitsForPreviousRelease(t *testing.T) {
+	t.Parallel()
+	c := typedGroup(t)
+	leader := c.leader()
+	old := leader.eng.peers[c.followers()[0].eng.cfg.Self]
+	rival := c.start("rival", nil)
+	if !c.runUntil(20*time.Second, func() bool { return rival.status.Policy.Types != "" }) {
+		t.Fatal("the rival has no history")
+	}
+	rival.eng.policy.Types = rival.eng.policy.Types.WithFormat10()
+	c.bond(leader, rival)
+	isMarked := func() bool { return leader.status.Policy.Types.AllowsFormat10() }
+	if c.runUntil(2*time.Second, func() bool {
+		old.condition &^= wire.HasFlags // each hello restores it
+		return isMarked()
+	}) {
+		t.Fatal("the leader has added the mark beside a member of v0.15")
+	}
+	old.condition |= wire.HasFlags
+	if !c.runUntil(5*time.Second, isMarked) {
+		t.Error("the leader has not added the mark after the upgrade")
+	}
+}
+
+// Each write that needs format 10 requests the mark, and all of these requests share one change of the policy.
+func TestRequestsForFormat10ShareOneChange(t *testing.T) {
+	t.Parallel()
+	c := typedGroup(t)
+	leader := c.leader()
+	before, requests := leader.status.Policy.Revision, make(map[*Request]*testNode)
+	for _, n := range c.followers() {
+		requests[n.request(&Request{Kind: RequestPolicy, Update: PolicyUpdate{Parts: PartFormat10}})] = n
+	}
+	c.advance(5 * time.Second)
+	for q, n := range requests {
+		if a := n.responses[q]; a == nil || a.Failure != "" {
+			t.Errorf("the response is %+v, want success", a)
+		}
+	}
+	if got := leader.status.Policy; !got.Types.AllowsFormat10() || got.Revision != before+1 {
+		t.Errorf("the policy is %+v, want the mark at revision %d", got, before+1)
+	}
+}
