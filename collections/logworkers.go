@@ -242,9 +242,9 @@ func (w workersOps) PurgeFailed(ctx context.Context) (int, error) {
 
 // Seek makes the group continue at a position, and creates the group if necessary.
 //
-// A position after the group's [Progress].Offset skips the unfinished items before it, and repeats nothing. If the group has started
-// items at or after the position, everything else stays as it is, and the skipped items count as completed. Such a move can take
-// several writes, so after [ErrOutcomeUnknown], it may have skipped only some items.
+// A position after the group's [Progress].Offset skips the unfinished items before it, and repeats no item that was started before the
+// call. If the group has started items at or after the position, everything else stays as it is, and the skipped items count as
+// completed. Such a move can take several writes, so after [ErrOutcomeUnknown], it may have skipped only some items.
 //
 // Any other move restarts the group: it forgets its open items, dead letters and [Progress].Lost, and delivers all items from the
 // position on. A handler that loses its job may overlap with the next handlers until it notices the loss.

@@ -4869,8 +4869,8 @@ var Consumer = class {
     return this._ask("GET", "", { signal: signalOf("info", options) });
   }
   /**
-   * Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item.
-   * @param {Position} to @param {ExtraOptions} [options]
+   * Continue at a position. A reader loses its lease. Only a worker group returns a result.
+   * @param {Position} to @param {ExtraOptions} [options] @returns {Promise<object | void>}
    */
   async seek(to, options) {
     await this._ask("POST", "/seek", { query: { to: positionText(to) }, signal: signalOf("seek", options) });
@@ -5017,14 +5017,17 @@ var Workers = class extends Consumer {
     this.#query = query;
   }
   /**
-   * Continue at a position. A forward move skips the unfinished items before it, and repeats nothing.
+   * Continue at a position, and return the numbers of skipped and repeated items. A forward move repeats no item, and a
+   * move back repeats all items from the position on.
    * @override @param {Position} to @param {ExtraOptions} [options]
+   * @returns {Promise<{skipped: number, repeated: number}>}
    */
   async seek(to, options) {
-    await this._ask("POST", "/seek", {
+    const { skipped, repeated } = await this._ask("POST", "/seek", {
       query: { ...this.#query, start: void 0, to: positionText(to) },
       signal: signalOf("seek", options)
     });
+    return { skipped, repeated };
   }
   /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {

@@ -201,10 +201,10 @@ declare class Consumer {
      */
     info(options?: ExtraOptions): Promise<any>;
     /**
-     * Continue at a position. A reader loses its lease. A worker group that moves forward repeats no item.
-     * @param {Position} to @param {ExtraOptions} [options]
+     * Continue at a position. A reader loses its lease. Only a worker group returns a result.
+     * @param {Position} to @param {ExtraOptions} [options] @returns {Promise<object | void>}
      */
-    seek(to: Position, options?: ExtraOptions): Promise<void>;
+    seek(to: Position, options?: ExtraOptions): Promise<object | void>;
     /**
      * Delete the stored progress, and return whether there was any. Running calls of runPool and run throw a MosaikError with
      * the code "not_found". A later call creates the consumer.
@@ -259,10 +259,15 @@ export declare class Workers<T extends Bound[0] = any, Bound extends [any] = [an
      */
     constructor(transport: Transport, parent: string, name: string, query: Record<string, any>, reportLoss: (loss: Loss) => void);
     /**
-     * Continue at a position. A forward move skips the unfinished items before it, and repeats nothing.
+     * Continue at a position, and return the numbers of skipped and repeated items. A forward move repeats no item, and a
+     * move back repeats all items from the position on.
      * @override @param {Position} to @param {ExtraOptions} [options]
+     * @returns {Promise<{skipped: number, repeated: number}>}
      */
-    seek(to: Position, options?: ExtraOptions): Promise<void>;
+    seek(to: Position, options?: ExtraOptions): Promise<{
+        skipped: number;
+        repeated: number;
+    }>;
     /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
     runPool(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
     /**

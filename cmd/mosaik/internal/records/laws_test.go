@@ -104,7 +104,8 @@ func TestNumbersKeepTheirValue(t *testing.T) {
 }
 
 // Each row is imported with its cells, whatever the delimiter, the line ends and the title are, and whether or not rows omit
-// their empty last cells. If the header lacks the key, the file is rejected, even if a row has a cell with its name.
+// their empty last cells. If the header lacks the key, the file is rejected, even if a row has a cell with its name. TSV that
+// can also be read without quoting needs --delimiter.
 func TestEveryRowIsImported(t *testing.T) {
 	cell := rapid.OneOf(rapid.SampledFrom([]string{"", "id"}), rapid.StringMatching("[aé,;\t|\" \r\n]{0,4}"))
 	rapid.Check(t, func(t *rapid.T) {
@@ -122,6 +123,9 @@ func TestEveryRowIsImported(t *testing.T) {
 		}
 		for column, field := range header[1:] {
 			got, _, err := importField(text, Options{}, field)
+			if delimiter == "\t" && strings.Contains(fmt.Sprint(err), "spans complete rows") {
+				got, _, err = importField(text, Options{Delimiter: "tab"}, field)
+			}
 			if header[0] != "id" && err != nil {
 				continue
 			}
