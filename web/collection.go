@@ -95,9 +95,9 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 	}
 	for {
 		res, err := c.serveOnce(transferCtx)
-		refused := c.results.hasRefused() // A page that the refusal has only shortened has no error.
+		rejected := c.results.hasRejected() // A page that the rejection has only shortened has no error.
 		memory := c.results.rewind()
-		if !refused {
+		if !rejected {
 			return res, c.results.explain(err)
 		}
 		if err := memory.wait(ctx); err != nil {

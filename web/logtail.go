@@ -48,7 +48,7 @@ type logTail struct {
 	limit  batchLimit
 }
 
-// batchLimit is a [clientopt.Reserver] that refuses the batches of items that a tail has no memory for.
+// batchLimit is a [clientopt.Reserver] that rejects the batches of items that a tail has no memory for.
 type batchLimit struct {
 	allowed int // bytes
 	largest int // size of the largest batch above freeBatch since the last turn started, in bytes
@@ -135,7 +135,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	aborted := !stop()
 	switch {
 	case errors.Is(err, errAwaitMemory) && (from == collections.Oldest() || from == collections.Next()):
-	case errors.Is(err, errAwaitMemory), errors.Is(err, collections.ErrTrimmed): // A refused batch may hide a loss.
+	case errors.Is(err, errAwaitMemory), errors.Is(err, collections.ErrTrimmed): // A rejected batch may hide a loss.
 		start.from = from // Only the original position shows whether the loss is an estimate.
 	case err != nil && !errors.Is(err, collections.ErrUndecodable):
 		return start, c.annotate(err, aborted)

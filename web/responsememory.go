@@ -23,11 +23,11 @@ type responseMemory struct {
 	context.Context // of the call, without its timeout
 	call            *call
 
-	mu      sync.Mutex
-	fetched int          // bytes of stored values
-	held    *reservation // nil while fetched is small; it may not be granted yet
-	expired error        // why the wait for unread values has failed
-	refused bool         // Reserve has returned errAwaitMemory since the last rewind or release
+	mu       sync.Mutex
+	fetched  int          // bytes of stored values
+	held     *reservation // nil while fetched is small; it may not be granted yet
+	expired  error        // why the wait for unread values has failed
+	rejected bool         // Reserve has returned errAwaitMemory since the last rewind or release
 }
 
 // Value implements context.Context.
@@ -64,7 +64,7 @@ func (m *responseMemory) Reserve(ctx context.Context, size int, stage clientopt.
 		}
 	}
 	if !route.writes() && !m.held.isGranted() {
-		m.refused = true
+		m.rejected = true
 		return errAwaitMemory
 	}
 	if stage == clientopt.Written && route.mayRemoveValue() {
@@ -92,18 +92,18 @@ func (m *responseMemory) explain(err error) error {
 	return fmt.Errorf("%w: %v", err, m.expired)
 }
 
-// hasRefused reports whether the current read lacks values, even if its memory has been granted since.
-func (m *responseMemory) hasRefused() bool {
+// hasRejected reports whether the current read lacks values, even if its memory has been granted since.
+func (m *responseMemory) hasRejected() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.refused
+	return m.rejected
 }
 
 // rewind keeps the reservation for the next values instead of the previous ones, and returns it. It may return nil.
 func (m *responseMemory) rewind() *reservation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.fetched, m.refused = 0, false
+	m.fetched, m.rejected = 0, false
 	return m.held
 }
 
@@ -114,5 +114,5 @@ func (m *responseMemory) release() {
 	if m.held != nil {
 		m.held.release()
 	}
-	m.fetched, m.held, m.refused = 0, nil, false
+	m.fetched, m.held, m.rejected = 0, nil, false
 }

@@ -256,8 +256,8 @@ func TestReadsWaitForMemory(t *testing.T) {
 	})
 }
 
-// A read that was refused is repeated, even if it has no error and its memory is granted before it returns. A long poll does not wait again.
-func TestRefusedReadIsRepeated(t *testing.T) {
+// A read that was rejected is repeated, even if it has no error and its memory is granted before it returns. A long poll does not wait again.
+func TestRejectedReadIsRepeated(t *testing.T) {
 	withCluster(t, []*kind{logKind}, func(c *cluster) {
 		s, value := c.handlers[0].(*server), quoted(100_000)
 		c.want(0, 200, "", "POST logs/c", value)

@@ -129,7 +129,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 	}
 }
 
-// creationHint returns a clause that tells how to create a missing collection, or an empty string unless the command imports.
+// creationHint returns a clause that explains how to create a missing collection, or an empty string unless the command imports.
 func (k *Kind) creationHint(c Config) string {
 	if !c.imports {
 		return ""

@@ -138,7 +138,7 @@ func (k *keeper) send(r report) {
 	_ = binary.Write(k.conn, binary.NativeEndian, r) // readRequests notices that the command has exited.
 }
 
-// offer tells the command that the lock is acquired, and reports whether it has asked for the lease. If the command is stopped, offer
+// offer notifies the command that the lock is acquired, and reports whether it has asked for the lease. If the command is stopped, offer
 // calls giveUp and waits until the command continues.
 func (k *keeper) offer(giveUp func()) bool {
 	k.send(report{})
@@ -150,7 +150,7 @@ func (k *keeper) offer(giveUp func()) bool {
 	return false
 }
 
-// hold answers the command's requests until the lock may be released. That is when the command says so, or when the reported lease
+// hold serves the command's requests until the lock may be released. That is after askRelease, or when the reported lease
 // has expired, at which time the watchdog ends the processes of a stopped command.
 func (k *keeper) hold(lease *collections.Lease) {
 	for asked := true; asked; {

@@ -21,7 +21,7 @@ var (
 	// grouped matches a number whose only point or comma may separate either the thousands or the fraction.
 	grouped = regexp.MustCompile(`^[-+\x{2212}]?[1-9]\d{0,2}[.,]\d{3}$`)
 
-	// smallExponent matches an exponent that does not result from rounding a long integer, unlike that of 4E+12.
+	// smallExponent matches an exponent that does not result from rounding a long integer, unlike the one in 4E+12.
 	smallExponent = regexp.MustCompile(`E(-\d+|\+0[0-7])$`)
 )
 
