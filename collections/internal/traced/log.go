@@ -149,6 +149,11 @@ func (h *workers) Move(ctx context.Context, p logread.Position) (_ replica.Move,
 	return h.Workers.Move(ctx, p)
 }
 
+func (h *workers) PlanMove(ctx context.Context, p logread.Position) (_ replica.Move, err error) {
+	defer h.c.Spans().StartCall(&ctx, "plan move").End(&err)
+	return h.Workers.PlanMove(ctx, p)
+}
+
 func (h *workers) Delete(ctx context.Context) (_ bool, err error) {
 	defer h.c.Spans().StartCall(&ctx, "delete workers").End(&err)
 	return h.Workers.Delete(ctx)
