@@ -213,6 +213,7 @@ func TestClientFailsIfAllMembersAreFull(t *testing.T) {
 			t.Errorf("a write with a short deadline returned %v", err)
 		}
 		wantRejection(time.Second)
+		time.Sleep(time.Second) // During its first second, the search for spares delays a write whenever a dial is in progress.
 		wantRejection(20 * linkDelay)
 	})
 }
